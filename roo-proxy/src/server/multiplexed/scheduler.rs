@@ -12,7 +12,6 @@
 use std::collections::BTreeMap;
 
 use super::priority::{Priority, Signal, Signals, URGENCY_MAX};
-use crate::map::Map;
 
 pub(super) type StreamId = u64;
 
@@ -28,7 +27,8 @@ const NAVIGATION_BULK_BYTES: u64 = 128 << 10;
 pub(crate) const SMALL_BYTES_MAX: usize = 2 << 10;
 
 pub(super) struct Scheduler {
-    streams: Map<StreamId, Stream>,
+    /// A connection has few streams, so searching them costs less than hashing.
+    streams: Vec<Stream>,
     /// Signals that have arrived before their request, or after its end.
     unopened: BTreeMap<StreamId, Signals>,
     unopened_max: usize,
@@ -40,6 +40,7 @@ pub(super) struct Scheduler {
 }
 
 struct Stream {
+    id: StreamId,
     signals: Signals,
     /// Its place in a plain round-robin of all streams.
     round_robin: u64,
@@ -66,7 +67,7 @@ impl Scheduler {
     /// It keeps the signals of at most `unopened_max` streams that are not open.
     pub(super) fn new(unopened_max: usize) -> Scheduler {
         Scheduler {
-            streams: Map::default(),
+            streams: Vec::new(),
             unopened: BTreeMap::new(),
             unopened_max,
             sequence: 0,
@@ -80,15 +81,17 @@ impl Scheduler {
         signals.add_header(header);
 
         let round_robin = self.next_sequence();
-        self.streams.insert(id, Stream { signals, round_robin, wait: None });
+        self.streams.push(Stream { id, signals, round_robin, wait: None });
     }
 
     pub(super) fn close(&mut self, id: StreamId) {
-        self.streams.remove(&id);
+        if let Some(index) = self.streams.iter().position(|stream| stream.id == id) {
+            self.streams.swap_remove(index);
+        }
     }
 
     pub(super) fn signal(&mut self, id: StreamId, signal: Signal) {
-        if let Some(stream) = self.streams.get_mut(&id) {
+        if let Some(stream) = self.stream_mut(id) {
             return stream.signals.add(signal);
         }
 
@@ -101,7 +104,7 @@ impl Scheduler {
 
     /// The urgency with which a response that has written `sent_bytes` may overtake others.
     pub(super) fn urgency(&self, id: StreamId, sent_bytes: u64) -> u8 {
-        match self.streams.get(&id).map(|stream| stream.signals.priority()) {
+        match self.streams.iter().find(|stream| stream.id == id).map(|stream| stream.signals.priority()) {
             Some(priority) if !is_bulk(priority, sent_bytes) => priority.urgency,
             _ => URGENCY_MAX,
         }
@@ -111,7 +114,7 @@ impl Scheduler {
     /// much it could write now. Returns `false` if the stream is not open.
     pub(super) fn wait(&mut self, id: StreamId, sent_bytes: u64, queued_bytes: usize) -> bool {
         let now = self.next_sequence();
-        let Some(stream) = self.streams.get_mut(&id) else { return false };
+        let Some(stream) = self.stream_mut(id) else { return false };
 
         let since = stream.wait.map_or(now, |wait| wait.since);
         stream.wait = Some(Wait { since, sent_bytes, is_small: queued_bytes <= SMALL_BYTES_MAX });
@@ -127,7 +130,7 @@ impl Scheduler {
         };
 
         self.turns += 1;
-        self.streams.get_mut(&chosen.id)?.wait = None;
+        self.stream_mut(chosen.id)?.wait = None;
         Some(chosen.id)
     }
 
@@ -138,7 +141,7 @@ impl Scheduler {
     /// The next stream of the round-robin passes its turn to the most urgent one, unless rule 2 lets it keep the turn.
     fn choose_by_priority(&mut self) -> Option<Candidate> {
         let due = self.candidates().min_by_key(|candidate| candidate.round_robin)?;
-        self.streams.get_mut(&due.id)?.round_robin = self.next_sequence();
+        self.stream_mut(due.id)?.round_robin = self.next_sequence();
 
         match self.most_urgent() {
             Some(urgent) if !due.is_bulk() || urgent.priority.urgency < due.priority.urgency => {
@@ -161,10 +164,19 @@ impl Scheduler {
     }
 
     fn candidates(&self) -> impl Iterator<Item = Candidate> {
-        self.streams.iter().filter_map(|(id, stream)| {
+        self.streams.iter().filter_map(|stream| {
             let wait = stream.wait?;
-            Some(Candidate { id: *id, priority: stream.signals.priority(), round_robin: stream.round_robin, wait })
+            Some(Candidate {
+                id: stream.id,
+                priority: stream.signals.priority(),
+                round_robin: stream.round_robin,
+                wait,
+            })
         })
+    }
+
+    fn stream_mut(&mut self, id: StreamId) -> Option<&mut Stream> {
+        self.streams.iter_mut().find(|stream| stream.id == id)
     }
 
     fn next_sequence(&mut self) -> u64 {
