@@ -134,6 +134,7 @@ async fn by_hand_nodes_are_removed_promoted_demoted_and_lead() -> Result<()> {
     // A node that is up is not removed by mistake, and removed by force it stays out until it is restarted.
     let refused = cluster.nodes[leader].change(Method::DELETE, &second).await?;
     ensure!(refused.status == 409 && refused.json()?["code"] == "node-is-up", "{}", refused.text());
+    ensure!(refused.text().contains("if you have just stopped it"), "{}", refused.text());
     let removed = cluster.nodes[leader].change(Method::DELETE, &format!("{second}?force=true")).await?;
     ensure!(removed.status == 200, "{}", removed.text());
     until("the removed node says so", async || {
