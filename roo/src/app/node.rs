@@ -6,7 +6,6 @@ mod disk;
 mod first_start;
 mod level;
 mod member_listeners;
-mod ownership;
 mod proxy;
 mod rate_usage;
 mod start;

@@ -7,6 +7,7 @@ pub(crate) mod fd_limit;
 pub(crate) mod liveness;
 mod logging;
 pub(crate) mod output;
+pub(crate) mod ownership;
 pub(crate) mod profile;
 pub(crate) mod sd_notify;
 pub(crate) mod signals;

@@ -1,4 +1,4 @@
-//! Explains a start that has failed because the data directory belongs to another user.
+//! Explains errors in a directory that belongs to another user.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -7,17 +7,15 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
-use crate::error::Failure;
-
-/// Adds the command that changes the owner, if that is what keeps this user out.
-pub(super) fn with_fix(failure: Failure, data_dir: &Path) -> Failure {
-    match failure {
-        Failure::Failed(message) if has_foreign_files(data_dir) => Failure::Failed(format!(
-            "{message}; the data directory has another owner. To give it to this user, run as root: {}",
-            chown_command(data_dir, &std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
-        )),
-        failure => failure,
+/// Adds the command that changes the owner to an error message, if that is what keeps this user out. This call blocks.
+pub(crate) fn with_fix(message: String, directory: &Path) -> String {
+    if !has_foreign_files(directory) {
+        return message;
     }
+
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let command = chown_command(directory, &mounts);
+    format!("{message}; {} has another owner. To give it to this user, run as root: {command}", directory.display())
 }
 
 fn has_foreign_files(directory: &Path) -> bool {
@@ -33,13 +31,17 @@ fn is_foreign(path: &Path) -> bool {
 
 fn chown_command(directory: &Path, mounts: &str) -> String {
     let quoted = directory.display().to_string().replace('\'', r"'\''");
-    let chown = format!("chown -R {}:{} '{quoted}'", geteuid().as_raw(), getegid().as_raw());
+    let owner = format!("{}:{}", geteuid().as_raw(), getegid().as_raw());
+    let chown = format!("chown -R {owner} '{quoted}'");
 
     // Roo's image has no `chown`. A volume's name still works once the container is removed.
     let Some(id) = container_id(mounts) else { return chown };
     match volume_at(directory, mounts) {
         Some(volume) => format!("docker run --rm --volume '{volume}:{quoted}' busybox {chown}"),
-        None => format!("docker run --rm --volumes-from {id} busybox {chown}"),
+        // The path of a bind mount on the host is unknown here.
+        None => format!(
+            "docker run --rm --volumes-from {id} busybox {chown} # if the container is gone: chown -R {owner} HOST_DIRECTORY"
+        ),
     }
 }
 
@@ -80,6 +82,7 @@ mod tests {
         ] {
             let command = chown_command(Path::new(directory), mounts);
             assert!(command.starts_with(start), "{command}");
+            assert_eq!(command.ends_with("HOST_DIRECTORY"), directory == "/bound", "{command}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod signals;
 
+use std::os::unix::fs::chown;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -12,6 +13,10 @@ use crate::support::context::{Context, roo_bin};
 use crate::support::process::Process;
 use crate::support::wait::until;
 use crate::support::{Result, ensure, shim};
+
+/// The capability lets the user reach the binary, but write nothing.
+const AS_USER: &str =
+    "setpriv --reuid=1000 --regid=1000 --clear-groups --inh-caps=+dac_read_search --ambient-caps=+dac_read_search";
 
 /// `roo dev` on loopback, started by the program and arguments in `under`.
 fn dev(context: &Context, under: &[&str]) -> Result<Process> {
@@ -72,13 +77,27 @@ async fn the_data_directory_of_another_user_is_refused_with_a_fix_that_works() -
     node.ready().await?;
     node.stop().await?;
 
-    // The capability lets the user reach the binary, but write nothing.
-    let as_user =
-        "setpriv --reuid=1000 --regid=1000 --clear-groups --inh-caps=+dac_read_search --ambient-caps=+dac_read_search";
-    let start = start.under(as_user.split(' ').map(str::to_owned));
+    let start = start.under(AS_USER.split(' ').map(str::to_owned));
     let error = start.refused().await?;
 
     let fix = error.find("chown -R 1000:1000").context(error.clone())?;
     ensure!(Command::new("sh").args(["-c", &error[fix..]]).status().await?.success(), "{error}");
     start.spawn().await?.ready().await
+}
+
+#[tokio::test]
+async fn the_backup_directory_of_another_user_is_reported_with_a_fix_that_works() -> Result<()> {
+    let context = Context::new();
+    let backups = context.path("backups");
+    std::fs::create_dir(&backups)?;
+    chown(context.dir(), Some(1000), Some(1000))?;
+
+    let start = Start::new(&context, "node").args(["--backup-dir", &backups.to_string_lossy(), "--backup-every", "1s"]);
+    let node = start.under(AS_USER.split(' ').map(str::to_owned)).spawn().await?;
+    wait_for_output(&node.process, "the backup failed").await?;
+
+    let fix = format!("chown -R 1000:1000 '{}'", backups.display());
+    ensure!(node.process.output().contains(&fix), "{}", node.process.output());
+    ensure!(Command::new("sh").args(["-c", &fix]).status().await?.success());
+    wait_for_output(&node.process, "wrote a backup").await
 }

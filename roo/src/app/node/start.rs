@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
 use super::first_start::{self, Opening};
-use super::{Before, Node, level, member_listeners, ownership, proxy, rate_usage, trust, upgrade};
+use super::{Before, Node, level, member_listeners, proxy, rate_usage, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
 use crate::context::{Context, Tasks};
@@ -24,7 +24,7 @@ use crate::features::sites::{self, SiteStore};
 use crate::features::{access, bans, cache, certs, dashboard, discovery, domains, kv, routes};
 use crate::metrics::Metrics;
 use crate::process::upgrade::{Request, Waiting};
-use crate::process::{allocator, essential, fd_limit, profile, signals};
+use crate::process::{allocator, essential, fd_limit, ownership, profile, signals};
 use crate::store::loading::Loading;
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
@@ -51,7 +51,10 @@ impl Node {
 
         let marker = first_start::mark(&config);
         let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
-        let (store, vault) = opened.map_err(|failure| ownership::with_fix(failure, &config.data_dir))?;
+        let (store, vault) = opened.map_err(|failure| match failure {
+            Failure::Failed(message) => Failure::Failed(ownership::with_fix(message, &config.data_dir)),
+            failure => failure,
+        })?;
 
         let (proxy, events) = proxy::start(&config, &store, bound.proxy, addresses.internal())?;
         proxy.control().inherit_stream_sockets(stream_sockets);

@@ -23,6 +23,7 @@ use crate::config::BackupConfig;
 use crate::context::Context;
 use crate::context::problems::{Problem, Problems};
 use crate::features::monitor::calls;
+use crate::process::ownership;
 use crate::store::{clock, rotation};
 use crate::task::spawn_blocking;
 
@@ -119,7 +120,7 @@ impl Backups {
         let _ = timeout(TICK, async { status.wait_for(|it| it.is_ready() && !awaits_restore).await.is_ok() }).await;
         loop {
             if let Err(error) = self.back_up_if_due().await {
-                let error = error.to_string();
+                let error = self.explain(&error).await;
                 if self.progress.lock().error.replace(error.clone()).is_none() {
                     tracing::error!(directory = %self.config.directory.display(), error, "the backup failed; retrying");
                 }
@@ -127,6 +128,18 @@ impl Backups {
             }
             sleep(TICK).await;
         }
+    }
+
+    /// The error's message, with the fix if the directory belongs to another user.
+    async fn explain(&self, error: &io::Error) -> String {
+        let message = error.to_string();
+        if error.kind() != io::ErrorKind::PermissionDenied {
+            return message;
+        }
+
+        let directory = self.config.directory.clone();
+        let explained = spawn_blocking(move || ownership::with_fix(message, &directory));
+        explained.await.unwrap_or_else(|_| error.to_string())
     }
 
     async fn back_up_if_due(&self) -> io::Result<()> {
@@ -178,13 +191,15 @@ impl Backups {
     async fn back_up(&self, files: Files, now: Timestamp, keep: usize) -> io::Result<()> {
         let (header, chunks) = self.store.backup().await.map_err(io::Error::other)?;
         let (data_dir, state_bytes) = (self.data_dir.clone(), self.store.state_bytes());
+        let directory = self.config.directory.clone();
         let (runtime, mut chunks) = (tokio::runtime::Handle::current(), Box::pin(chunks));
         spawn_blocking(move || {
             files.prepare(&data_dir, state_bytes)?;
             let path = files.write(now, std::iter::from_fn(|| runtime.block_on(chunks.next())))?;
             tracing::info!(file = %path.display(), revision = header.revision.0, "wrote a backup");
             if let Err(error) = files.rotate(now, keep) {
-                tracing::warn!(%error, "cannot remove an old backup");
+                let error = ownership::with_fix(error.to_string(), &directory);
+                tracing::warn!(directory = %directory.display(), error, "cannot remove an old backup");
             }
             Ok(())
         })
