@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.." || exit
 . misc/needs.sh
 
 # Most parts wait more than they compute, so these lanes run side by side. The parts of a lane run in order.
-core_lanes=("units main" "proxy docker acme raft")
+core_lanes=("units" "proxy docker acme raft main")
 rest_lanes=("e2e" "tls corpus scripts chaos")
 # These send requests at a fixed rate or measure latency. Without spare CPU they overload the nodes, so they run alone.
 alone="swarm siege"
