@@ -46,7 +46,11 @@ pub fn pin(roots: &[u32], core: usize) -> Result<()> {
     for pid in tree(roots)? {
         let mut command = Command::new(crate::program::path("taskset"));
         command.args(["-a", "-c", "-p"]).arg(core.to_string()).arg(pid.to_string());
-        let status = command.stdout(Stdio::null()).status().context("taskset")?;
+        let mut status = command.stdout(Stdio::null()).status().context("taskset")?;
+        if !status.success() {
+            // taskset also fails if a thread ends after it has listed them.
+            status = command.status().context("taskset")?;
+        }
         ensure!(status.success(), "can't bind process {pid} to core {core}");
     }
     Ok(())
