@@ -22,6 +22,9 @@ use crate::support::context::Context;
 const CLIENTS: u32 = 32;
 /// The part of nginx's maximum that is asked for.
 const LOAD: f64 = 0.7;
+/// Finds that maximum with the same clients. They take more CPU time than one process with as many connections, and above their own
+/// maximum, the latency is only that of the queue on their core.
+const UNREACHABLE_RATE: f64 = 10_000.0;
 
 /// The clients start on the upstream's core, so until all of them run, a request mostly waits for their start-up.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -42,8 +45,7 @@ pub async fn run(options: &Options, context: &Context, fronts: &[Front]) -> Resu
     };
     let mut most = Series::default();
     for _ in 0..3 {
-        let log = context.path("latencies");
-        most.push(load(&fronts[1], &[format!("-c{CLIENTS}")], Duration::from_secs(1), &log).await?.len() as f64);
+        most.push(paced(&fronts[1], UNREACHABLE_RATE, Duration::from_secs(1), context).await?.len() as f64);
     }
     let rate = (most.median() * LOAD / f64::from(CLIENTS)).max(1.0).round();
     let row = format!("HTTP/1.1 over TLS at {} requests/s", figure(rate * f64::from(CLIENTS)));
