@@ -221,7 +221,8 @@ impl Session {
 
     /// Passes responses on until the session ends. Returns whether the instance was reachable.
     async fn relay(&self, upstream: &UdpSocket, picked: &Picked) -> bool {
-        let (worker, entry) = (&self.record.worker, &self.record.entry);
+        let worker = &self.record.worker;
+        let entry = &self.record.entry;
         let idle = entry.route.idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT);
         let is_dns = self.listener.port.address.port() == DNS_PORT
             || upstream.peer_addr().is_ok_and(|address| address.port() == DNS_PORT);

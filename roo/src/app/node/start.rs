@@ -51,10 +51,7 @@ impl Node {
 
         let marker = first_start::mark(&config);
         let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
-        let (store, vault) = opened.map_err(|failure| match failure {
-            Failure::Failed(message) => Failure::Failed(ownership::with_fix(message, &config.data_dir)),
-            failure => failure,
-        })?;
+        let (store, vault) = opened.map_err(|failure| with_ownership_fix(failure, &config))?;
 
         let (proxy, events) = proxy::start(&config, &store, bound.proxy, addresses.internal())?;
         proxy.control().inherit_stream_sockets(stream_sockets);
@@ -101,6 +98,14 @@ impl Node {
             copies: bound.copies,
             upgrades: upgrade_requests,
         })
+    }
+}
+
+/// Adds the `chown` command to a failure that is caused by the owner of the data directory.
+fn with_ownership_fix(failure: Failure, config: &Config) -> Failure {
+    match failure {
+        Failure::Failed(message) => Failure::Failed(ownership::with_fix(message, &config.data_dir)),
+        failure => failure,
     }
 }
 
