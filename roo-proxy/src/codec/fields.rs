@@ -93,8 +93,9 @@ impl<'a> Fields<'a> {
             Kind::ContentLength => self.content_length.add(),
             Kind::TransferEncoding => self.transfer_encoding.add(),
             Kind::TraceParent => self.trace_parent.add(),
-            // What most have, and nothing besides.
+            // Nearly all messages have one of these two values.
             Kind::Connection if field.value == b"keep-alive" => self.keep_alive = true,
+            Kind::Connection if field.value == b"close" => self.close = true,
             Kind::Connection => self.add_options(field.value),
             Kind::FramingAlias => self.has_framing_alias = true,
             Kind::Authorization => self.has_connection_auth |= is_connection_auth(field.value),

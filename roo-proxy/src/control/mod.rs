@@ -67,7 +67,7 @@ impl Control {
     /// Swaps the TCP listeners of other nodes that are refused as upstreams, like
     /// [`Config::other_listeners`](crate::Config::other_listeners). An unspecified address stands for this machine.
     pub fn set_cluster_listeners(&self, listeners: Vec<std::net::SocketAddr>) {
-        self.0.cluster_listeners.store(Arc::new(listeners));
+        self.0.cluster_listeners.store(listeners);
     }
 
     /// Swaps the key of sticky session cookies. Proxies with the same key accept each other's cookies. Until the first call a

@@ -24,7 +24,7 @@ use crate::telemetry::metrics;
 use crate::tls::Configs;
 use crate::worker::WorkerParams;
 use crate::worker::inspect::INQUIRIES_MAX;
-use crate::worker::shared::{Shared, Stop};
+use crate::worker::shared::{Ports, Shared, Stop};
 
 /// A running proxy. Dropping it cuts every connection; [`Proxy::shutdown`] drains them.
 pub struct Proxy {
@@ -146,7 +146,7 @@ impl Proxy {
         // A port is closed when the last copy of its sockets is.
         self.sockets.clear();
         self.http3_sockets.clear();
-        self.shared.ports.store(Arc::default());
+        self.shared.ports.store(Ports::default());
         self.shared.drain_timeout.get_or_init(|| deadline);
         self.stop.drain.cancel();
         let mut ended = join_all(std::mem::take(&mut self.workers));

@@ -22,7 +22,6 @@ use crate::message::peer::Peer;
 use crate::net::deadline::Activity;
 use crate::net::descriptors::outside_reserve;
 use crate::net::stream::Stream;
-use crate::route::stream::Transport;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, Connection, UpstreamStream};
 use crate::upstream::http2::Link;
@@ -161,12 +160,8 @@ async fn open(
 }
 
 fn check_address(worker: &Worker, upstream: &Upstream, address: SocketAddr) -> Result<(), ConnectError> {
-    let ports = worker.shared.ports.load();
-    let streams = worker.shared.stream_ports.addresses.load();
-    let streams = streams.iter().filter(|(own, _)| *own == Transport::Tcp).map(|(_, address)| address);
-    let cluster = worker.shared.cluster_listeners.load();
-    let listeners = worker.shared.listeners.iter().chain(&ports.open).chain(streams).chain(cluster.iter());
-    address_filter::ip(address, &upstream.allowed_addresses, listeners).map_err(ConnectError::Forbidden)
+    let listeners = worker.own_listeners.current(&worker.shared);
+    address_filter::ip(address, &upstream.allowed_addresses, listeners.iter()).map_err(ConnectError::Forbidden)
 }
 
 async fn connect_tcp(address: SocketAddr, unread_max: Option<u32>) -> io::Result<TcpStream> {

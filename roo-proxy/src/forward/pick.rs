@@ -219,7 +219,8 @@ pub(super) fn hold_timeout(worker: &Worker, entry: &Entry) -> Duration {
 /// Whether the route still leads to the instance's address.
 pub(crate) fn is_member(worker: &Worker, entry: &Entry, instance: &Instance) -> bool {
     let group = current_group(worker, entry);
-    group.iter().flat_map(|group| &group.members).any(|member| member.instance.address == instance.address)
+    let members = group.as_deref().map_or(&[][..], |group| &group.members);
+    members.iter().any(|member| member.instance.address == instance.address)
 }
 
 /// Waits for the first DNS answers of a route that has no instance yet.

@@ -188,9 +188,9 @@ impl Sending<'_> {
         self.entry.route.replacement_timeout.unwrap_or(self.worker.shared.config.timeouts.replacement)
     }
 
-    fn connect_by(&mut self) -> Instant {
+    fn connect_by(&mut self, now: Instant) -> Instant {
         let timeout = self.connect_timeout();
-        *self.connect_by.get_or_insert_with(|| Instant::now() + timeout)
+        *self.connect_by.get_or_insert_with(|| now + timeout)
     }
 
     fn restart_connect_timeout(&mut self) {

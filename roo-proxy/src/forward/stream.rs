@@ -41,7 +41,10 @@ pub(crate) async fn connect(
     loop {
         successor = follow_route(worker, successor.as_deref().unwrap_or(entry), ends.source.ip())?.or(successor);
         let entry: &Entry = successor.as_deref().unwrap_or(entry);
-        let may_hold = || entry.upstreams.is_changing() && began.elapsed() < pick::hold_timeout(worker, entry);
+        let may_hold = || {
+            let now = Instant::now();
+            entry.upstreams.is_changing(now) && now - began < pick::hold_timeout(worker, entry)
+        };
         pick::renew(worker, entry);
         // A refusal may be handled only after the task has started.
         let awaited_start = may_hold();

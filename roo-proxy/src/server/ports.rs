@@ -160,13 +160,13 @@ impl Opener {
             self.open.iter().flat_map(|((scheme, _), open)| open.sockets.iter().map(|s| (*scheme, s.clone())));
         let sockets = sockets.collect();
         crate::telemetry::metrics::route_ports(self.open.len(), self.failed.len());
-        self.shared.ports.store(Arc::new(Ports { open, failed, sockets }));
+        self.shared.ports.store(Ports { open, failed, sockets });
     }
 }
 
 impl Drop for Opener {
     /// What it has published since the drain began would keep its ports open, with nobody to accept.
     fn drop(&mut self) {
-        self.shared.ports.store(Arc::default());
+        self.shared.ports.store(Ports::default());
     }
 }

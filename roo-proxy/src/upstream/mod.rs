@@ -310,8 +310,8 @@ impl Upstreams {
     }
 
     /// Whether somebody is about to take requests where nobody does.
-    pub(crate) fn is_changing(&self) -> bool {
-        self.group().as_deref().is_some_and(|group| group.is_changing(Instant::now()))
+    pub(crate) fn is_changing(&self, now: Instant) -> bool {
+        self.group().as_deref().is_some_and(|group| group.is_changing(now))
     }
 
     /// Lets another request wait for that, unless too many do.

@@ -9,6 +9,7 @@ pub(crate) mod http3;
 pub(crate) mod inspect;
 pub(crate) mod load;
 pub(crate) mod login;
+mod own_listeners;
 pub(crate) mod probes;
 pub(crate) mod rate;
 pub(crate) mod renewals;
@@ -45,6 +46,7 @@ use crate::upstream::pool::Pool;
 use crate::upstream::resolver::{NameCache, Names};
 use inspect::WorkerQuery;
 use load::Crowd;
+use own_listeners::OwnListeners;
 use shared::Shared;
 use shared::Stop;
 
@@ -62,6 +64,7 @@ pub(crate) struct Worker {
     /// The time as responses tell it, as of the last tick.
     pub(crate) date: RefCell<String>,
     pub(crate) names: NameCache,
+    pub(crate) own_listeners: OwnListeners,
     /// The version of the fixed answers in which there was none.
     pub(crate) no_replies: Cell<Option<u64>>,
     pub(crate) measures: Measures,
@@ -113,6 +116,7 @@ impl Worker {
             header_cache: HeaderCache::default(),
             date: RefCell::new(date()),
             names: NameCache::new(names),
+            own_listeners: OwnListeners::default(),
             no_replies: Cell::new(None),
             measures: Measures::new(),
             journal: shared.access.as_ref().map(Writer::journal),

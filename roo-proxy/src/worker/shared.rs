@@ -76,7 +76,7 @@ pub(crate) struct Shared {
     /// The ports that routes name.
     pub(crate) wanted_ports: watch::Sender<Arc<NamedPorts>>,
     /// What became of them.
-    pub(crate) ports: ArcSwap<Ports>,
+    pub(crate) ports: Snapshot<Ports>,
     pub(crate) stream_ports: StreamPorts,
     pub(crate) http3: Http3,
     /// Where this process listens itself, apart from those.
@@ -84,7 +84,7 @@ pub(crate) struct Shared {
     /// The ports that the proxy was started with.
     configured_ports: Vec<(Scheme, u16)>,
     /// Listeners of other nodes that routes may not reach either.
-    pub(crate) cluster_listeners: ArcSwap<Vec<SocketAddr>>,
+    pub(crate) cluster_listeners: Snapshot<Vec<SocketAddr>>,
     /// The port of the https listener, and the one that clients and redirects name for it.
     own_https_port: u16,
     pub(crate) https_port: u16,
@@ -152,12 +152,12 @@ impl Shared {
             cache: Cache::default(),
             drain_timeout: OnceLock::new(),
             wanted_ports: watch::Sender::default(),
-            ports: ArcSwap::default(),
+            ports: Snapshot::default(),
             stream_ports: StreamPorts::new(listeners, config.https_port),
             http3: Http3::new(listeners),
             listeners: own.chain(listeners.dispatch()).collect(),
             configured_ports: listeners.addresses().map(|(scheme, address)| (scheme, address.port())).collect(),
-            cluster_listeners: ArcSwap::default(),
+            cluster_listeners: Snapshot::default(),
             dispatch: Dispatch::new(listeners.dispatch()),
             daily_limiter: config.daily_limit.map(Limiter::per_day),
             routes: Snapshot::default(),

@@ -11,6 +11,7 @@ use socket2::{Domain, Socket, Type};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::versioned::Snapshot;
 use crate::net::listener::{Listeners, bind_list};
 use crate::route::Route;
 use crate::route::destination::SERVICE_SUFFIX;
@@ -44,7 +45,7 @@ pub struct StreamPortView {
 pub(crate) struct StreamPorts {
     pub(crate) open: watch::Sender<Vec<OpenPort>>,
     /// The addresses of `open`, for the address filter, which takes no lock.
-    pub(crate) addresses: ArcSwap<Vec<(Transport, SocketAddr)>>,
+    pub(crate) addresses: Snapshot<Vec<(Transport, SocketAddr)>>,
     pub(crate) failed: ArcSwap<Vec<StreamPortView>>,
     /// From the previous process.
     pub(crate) inherited: parking_lot::Mutex<Vec<StreamSocket>>,
@@ -85,7 +86,7 @@ impl StreamPorts {
         ips.dedup();
         StreamPorts {
             open: watch::Sender::default(),
-            addresses: ArcSwap::default(),
+            addresses: Snapshot::default(),
             failed: ArcSwap::default(),
             inherited: parking_lot::Mutex::default(),
             sessions: AtomicUsize::new(0),
@@ -130,7 +131,7 @@ impl StreamPorts {
             result = change(open);
             let is_changed = before != state(open);
             if is_changed {
-                self.addresses.store(Arc::new(open.iter().map(|own| (own.port.transport, own.port.address)).collect()));
+                self.addresses.store(open.iter().map(|own| (own.port.transport, own.port.address)).collect());
             }
             is_changed
         });

@@ -18,6 +18,11 @@ impl<T> Snapshot<T> {
         self.value.load()
     }
 
+    /// As [`Snapshot::load`], for a caller that keeps the value.
+    pub(crate) fn load_full(&self) -> Arc<T> {
+        self.value.load_full()
+    }
+
     /// Another one whenever the value was swapped. What is to be remembered by it is to be looked up after it.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)

@@ -8,9 +8,10 @@ use std::path::Path;
 use roo_proxy::{Config, Event};
 use tokio::net::UnixListener;
 
-use crate::bench::{Bench, SOON};
+use crate::bench::{Bench, SOON, until};
 use crate::client::{field, get, status};
 use crate::names::Dns;
+use crate::ports::{at, free};
 use crate::upstream::Upstream;
 
 /// Status and reason of `GET /`.
@@ -127,4 +128,38 @@ async fn other_listeners_of_the_process_are_asked_only_where_the_route_allows_it
         serde_json::json!({ "to": api.url(), "allow_addresses": ["127.0.0.0/8"] }).to_string(),
     )]);
     assert_eq!(outcome(&bench, "shop.test").await, (200, None));
+}
+
+#[tokio::test]
+async fn a_listener_that_appears_after_the_first_upstream_connection_is_refused_too() {
+    let bench = Bench::with(Config { opens_ports: true, ..Config::default() });
+    let application = Upstream::echo("application").await;
+    let other_node = Upstream::echo("node").await;
+    let [http_port, tcp_port] = [free(), free()];
+    let mut routes = vec![
+        ("node.test:http".to_owned(), other_node.url()),
+        ("http.test:http".to_owned(), format!("http://{}", at(http_port))),
+        ("tcp.test:http".to_owned(), format!("http://{}", at(tcp_port))),
+    ];
+    let mut add = |key: String, to: String| {
+        routes.push((key, to));
+        bench.only_routes(&Vec::from_iter(routes.iter().map(|(key, to)| (key.as_str(), to.clone()))));
+    };
+
+    add("shop.test:http".to_owned(), application.url());
+    assert_eq!(outcome(&bench, "shop.test").await, (200, None));
+
+    add(format!("shop.test:{http_port}:http"), application.url());
+    until("the HTTP port is open", || !bench.control.ports().open.is_empty()).await;
+    assert_eq!(outcome(&bench, "http.test").await, forbidden());
+
+    add(format!("*:{tcp_port}:tcp"), format!("tcp://{}", application.address));
+    until("the TCP port is open", || bench.control.stream_ports().iter().any(|port| port.error.is_none())).await;
+    assert_eq!(outcome(&bench, "tcp.test").await, forbidden());
+
+    bench.control.set_cluster_listeners(vec![other_node.address]);
+    assert_eq!(outcome(&bench, "node.test").await, forbidden());
+
+    bench.control.set_cluster_listeners(Vec::new());
+    assert_eq!(outcome(&bench, "node.test").await, (200, None));
 }

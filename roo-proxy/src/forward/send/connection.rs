@@ -135,7 +135,7 @@ impl<'a> Sending<'a> {
         let may_be_down = picked.instance().may_be_down() && (is_last || upstreams.ejection.failures > 0);
         if may_be_down || upstreams.is_restarting(now) {
             // A task is reached directly, not through a published port.
-            (upstreams.may_restart() && !upstreams.is_changing()).then_some(CONFIRM_AFTER)
+            (upstreams.may_restart() && !upstreams.is_changing(now)).then_some(CONFIRM_AFTER)
         } else {
             (self.is_repeat && self.tried[0].is_none()).then_some(STOP_DELAY)
         }
@@ -152,9 +152,9 @@ impl<'a> Sending<'a> {
 
     /// Begins a connection attempt, and returns its deadline.
     pub(super) fn connect_deadline(&mut self, picked: &Picked, now: Instant) -> Instant {
-        let is_changing = self.entry.upstreams.is_changing();
+        let is_changing = self.entry.upstreams.is_changing(now);
         self.awaited_start = (is_changing || self.entry.upstreams.is_restarting(now)) && self.hold_reason().is_some();
-        let deadline = share(now, self.connect_by(), picked.left);
+        let deadline = share(now, self.connect_by(now), picked.left);
         if is_changing { deadline.min(now + CHANGING_CONNECT_WITHIN) } else { deadline }
     }
 

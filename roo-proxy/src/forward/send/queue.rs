@@ -28,7 +28,7 @@ fn ends_hold(reason: WaitReason, chosen: Chosen, is_refusing: bool, try_reconnec
 impl Sending<'_> {
     /// The first instance for a request that found no healthy one with capacity.
     pub(super) async fn wait_for_first<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, SendError> {
-        attended(client, pick::resolve(self.worker, self.entry, self.connect_by())).await?;
+        attended(client, pick::resolve(self.worker, self.entry, self.connect_by(Instant::now()))).await?;
         self.wait_for_instance(client).await
     }
 
@@ -56,7 +56,7 @@ impl Sending<'_> {
             || self.held_since.is_some_and(|since| now - since >= pick::hold_timeout(self.worker, self.entry))
         {
             None
-        } else if upstreams.is_changing() {
+        } else if upstreams.is_changing(now) {
             Some(WaitReason::Replacement)
         } else {
             upstreams.is_restarting(now).then_some(WaitReason::Restart)
