@@ -11,7 +11,7 @@ ARG PROFILE=release
 ARG REVISION=unknown
 WORKDIR /src
 COPY . .
-RUN ROO_COMMIT="$REVISION" cargo build --locked --profile "$PROFILE" -p roo \
+RUN ROO_COMMIT="$REVISION" RUSTC_WRAPPER=/src/misc/rustc-wrapper.sh cargo build --locked --profile "$PROFILE" -p roo \
  && bash misc/rootfs.sh "target/$PROFILE/roo" /rootfs \
  && rm -rf target
 

@@ -6,8 +6,6 @@ IMAGE ?= roo:latest
 
 .PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
 
-# rustc's allocator returns freed memory sooner, which lowers the peak of the build.
-build: export MALLOC_CONF = narenas:1,dirty_decay_ms:1000,background_thread:true
 build: export RUSTC_WRAPPER ?= $(CURDIR)/misc/rustc-wrapper.sh
 build:
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo

@@ -52,6 +52,20 @@ async fn the_image_builds_with_the_snap_and_docker_29() -> Result<()> {
     Ok(())
 }
 
+/// Without the wrapper, `docker build` would need more memory than the README says.
+#[test]
+fn the_dockerfile_compiles_with_the_wrapper_of_make_build() -> Result<()> {
+    let read = |name| std::fs::read_to_string(format!("{CHECKOUT}/{name}"));
+    let wrapper = "misc/rustc-wrapper.sh";
+
+    for name in ["Makefile", "Dockerfile"] {
+        let sets_it = read(name)?.lines().any(|line| line.contains("RUSTC_WRAPPER") && line.contains(wrapper));
+        ensure!(sets_it, "{name} does not use {wrapper}");
+    }
+    ensure!(read(".dockerignore")?.contains(&format!("\n!{wrapper}\n")), "the build context lacks {wrapper}");
+    Ok(())
+}
+
 /// `docker stack deploy` fills an empty value from the shell's variable of the same name.
 #[test]
 fn a_renamed_variable_of_the_stack_file_is_never_empty() -> Result<()> {
