@@ -102,6 +102,31 @@ async fn finishing_a_secret_rotation_writes_a_backup_for_the_new_secret() -> Res
 }
 
 #[tokio::test]
+async fn an_old_backup_that_cannot_be_removed_is_reported_and_stops_no_backup() -> Result<()> {
+    let context = Context::new();
+    let directory = context.path("backups");
+    let node = start(&context, &directory, "1s").await?;
+    writes_more(&node, 1).await?;
+
+    // Unlike a file's permissions, a directory under a backup's name stops root too.
+    let backup = backups(&directory)?.pop().context("no backup")?;
+    let backup = backup.to_string_lossy();
+    let (prefix, _) = backup.rsplit_once('-').context("the name has no time")?;
+    let blocked = PathBuf::from(format!("{prefix}-20200101T000000Z.backup"));
+    std::fs::create_dir(&blocked)?;
+
+    writes_more(&node, 4).await?;
+    ensure!(node.process.output().contains("cannot remove an old backup"));
+    shows(&node, "/metrics", "roo_backup_late 0").await?;
+    until("the others still rotate", async || {
+        let files = backups(&directory)?;
+        ensure!(files.len() == 3 && files[0] == blocked, "{files:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_full_disk_loses_no_backup() -> Result<()> {
     let context = Context::new();
     let directory = context.path("backups");

@@ -299,3 +299,22 @@ async fn those_who_follow_one_prefix_share_what_happens() {
     writer.view.feeds().close();
     assert_eq!(next(&mut one).await.unwrap_err(), WatchError::Closed);
 }
+
+#[tokio::test]
+async fn an_unreadable_state_closes_a_watch_for_good() {
+    let mut writer = Writer::new();
+    let revision = writer.put("k");
+    let from_history = writer.follow("", Since::Revision(revision));
+    let whole = Follow::everything(Arc::clone(&writer.view), "");
+
+    let state = writer.view.state();
+    let mut records = state.records.clone();
+    records.insert(&state::history_key(revision), b"\xff");
+    records.insert(&state::entry_key("unreadable"), b"\xff");
+    writer.view.commit(records, state.meta.clone(), Some(Vec::new()));
+
+    for mut follow in [from_history, whole] {
+        assert_eq!(next(&mut follow).await.unwrap_err(), WatchError::Closed);
+        assert_eq!(next(&mut follow).await.unwrap_err(), WatchError::Closed);
+    }
+}
