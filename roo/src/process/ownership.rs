@@ -30,13 +30,15 @@ fn is_foreign(path: &Path) -> bool {
 }
 
 fn chown_command(directory: &Path, mounts: &str) -> String {
+    // Root runs the command in another working directory.
+    let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let quoted = directory.display().to_string().replace('\'', r"'\''");
     let owner = format!("{}:{}", geteuid().as_raw(), getegid().as_raw());
     let chown = format!("chown -R {owner} '{quoted}'");
 
     // Roo's image has no `chown`. A volume's name still works once the container is removed.
     let Some(id) = container_id(mounts) else { return chown };
-    match volume_at(directory, mounts) {
+    match volume_at(&directory, mounts) {
         Some(volume) => format!("docker run --rm --volume '{volume}:{quoted}' busybox {chown}"),
         // The path of a bind mount on the host is unknown here.
         None => format!(
@@ -65,6 +67,13 @@ fn container_id(mounts: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_command_has_an_absolute_path() {
+        let command = chown_command(Path::new("roo-data"), "");
+        let expected = std::env::current_dir().expect("a working directory").join("roo-data");
+        assert!(command.ends_with(&format!(" '{}'", expected.display())), "{command}");
+    }
 
     #[test]
     fn the_command_names_the_volume_or_else_the_container() {
