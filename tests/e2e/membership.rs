@@ -135,6 +135,7 @@ async fn by_hand_nodes_are_removed_promoted_demoted_and_lead() -> Result<()> {
     let refused = cluster.nodes[leader].change(Method::DELETE, &second).await?;
     ensure!(refused.status == 409 && refused.json()?["code"] == "node-is-up", "{}", refused.text());
     ensure!(refused.text().contains("if you have just stopped it"), "{}", refused.text());
+    ensure!(refused.text().contains(&format!("`roo node remove --force {second}`")), "{}", refused.text());
     let removed = cluster.nodes[leader].change(Method::DELETE, &format!("{second}?force=true")).await?;
     ensure!(removed.status == 200, "{}", removed.text());
     until("the removed node says so", async || {

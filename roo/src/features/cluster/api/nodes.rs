@@ -88,10 +88,11 @@ pub(crate) async fn remove_named(state: Shared, body: Body) -> Result<Json<Done>
 async fn change(State(api): Shared, change: MemberChange) -> Result<Json<Done>, ApiError> {
     match api.store.change_membership(change).await {
         Ok(()) => Ok(Json(DONE)),
-        Err(error @ roo_kv::Error::Membership(roo_kv::ChangeError::StillUp { .. })) => Err(ApiError::from(error).hint(
-            "if you have just stopped it, try again once `roo node ls` no longer shows it as reachable; to remove a \
-                 running node, use `roo node remove --force` or `?force=true`",
-        )),
+        Err(error @ roo_kv::Error::Membership(roo_kv::ChangeError::StillUp { node })) => Err(ApiError::from(error)
+            .hint(format!(
+                "if you have just stopped it, try again once `roo node ls` no longer shows it as reachable; to remove \
+                 a running node, use `roo node remove --force {node}` or `?force=true`"
+            ))),
         Err(error) => Err(error.into()),
     }
 }
