@@ -95,7 +95,10 @@ impl<'a> Fields<'a> {
             Kind::TraceParent => self.trace_parent.add(),
             // Nearly all messages have one of these two values.
             Kind::Connection if field.value == b"keep-alive" => self.keep_alive = true,
-            Kind::Connection if field.value == b"close" => self.close = true,
+            Kind::Connection if field.value == b"close" => {
+                self.close = true;
+                self.options = self.options.saturating_add(1);
+            }
             Kind::Connection => self.add_options(field.value),
             Kind::FramingAlias => self.has_framing_alias = true,
             Kind::Authorization => self.has_connection_auth |= is_connection_auth(field.value),
