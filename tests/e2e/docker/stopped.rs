@@ -1,11 +1,14 @@
 //! Stopped containers, and services without tasks, keep their routes until another one wants them.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::daemon::{Daemon, PORT, State, address, backends, container, isolated, service, task};
 use super::{ask, ended, pair, served_by};
 use crate::apply::Cli;
 use crate::monitor::notify::webhook;
+use crate::shim;
 use crate::support::cli::{self, ok};
 use crate::support::cluster::{Cluster, Node, Start, formed};
 use crate::support::context::Context;
@@ -163,6 +166,60 @@ async fn a_stopped_container_yields_to_every_other_writer_and_is_known_to_all_no
         Ok(())
     })
     .await
+}
+
+/// Makes a change after which `a.test` is down, on a node with a slow disk. A route file must be able to replace that route
+/// as soon as it responds with 503.
+async fn is_replaceable_once_down(state: State, stop: impl FnOnce(&mut State)) -> Result<()> {
+    let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
+    backends(1..=4).await?;
+    let daemon = Daemon::start(&context, "docker", state)?;
+    let disk = shim::Control::create(context.path("control"))?;
+    let start = Start::new(&context, "node")
+        .args(daemon.args())
+        .args(["--resolver", &dns.address.to_string()])
+        .environment("LD_PRELOAD", shim::compile(context.dir())?)
+        .environment("CHAOS_CONTROL", &disk.path);
+    let node = start.spawn().await?;
+    prints(&node, &["route", "ls"], &["a.test"]).await?;
+    served_by(&node, "a.test", 1).await?;
+
+    disk.slow_disk(Duration::from_millis(300))?;
+    daemon.change(stop);
+    responds(&node, "a.test", "503").await?;
+
+    let file = format!("routes: {{a.test:http: '{}:{PORT}'}}", address(4));
+    Cli::new(&context, &node.api).pipe(&file, "apply - --yes", 0).await?;
+    served_by(&node, "a.test", 4).await
+}
+
+/// The instances of `b` and `c` are removed from the store after that of `a`, each with its own write.
+fn three_containers() -> State {
+    let containers = vec![container("a", "a.test", 1), container("b", "b.test", 2), container("c", "c.test", 3)];
+    State { containers, is_worker: true, ..State::default() }
+}
+
+#[tokio::test]
+async fn the_route_of_an_exited_container_is_replaceable_once_it_is_down() -> Result<()> {
+    let stop = |state: &mut State| state.containers.iter_mut().for_each(|one| exit(one, 1));
+    isolated(is_replaceable_once_down(three_containers(), stop)).await
+}
+
+#[tokio::test]
+async fn the_route_of_an_unhealthy_container_is_replaceable_once_it_is_down() -> Result<()> {
+    let fail = |state: &mut State| {
+        for container in &mut state.containers {
+            container["Status"] = json!("Up 1 minute (unhealthy)");
+        }
+    };
+    isolated(is_replaceable_once_down(three_containers(), fail)).await
+}
+
+#[tokio::test]
+async fn the_route_of_a_service_without_replicas_is_replaceable_once_it_is_down() -> Result<()> {
+    // Swarm changes the replica count first, and then stops the task.
+    let state = State { services: vec![service("a", "a.test", 0)], tasks: vec![task("a", 1)], ..State::default() };
+    isolated(is_replaceable_once_down(state, |state| state.tasks.clear())).await
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRu
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
 use super::plan::tell;
 use super::{SwarmState, document, level, origins, rollout, stopped};
-use crate::features::routes::stopped::Stopped;
+use crate::features::routes::stopped::{Stopped, StoppedList};
 use crate::features::routes::{Routes, value};
 use crate::store::vault::Vault;
 use crate::store::{keys, mirror, put_or_delete};
@@ -243,7 +243,7 @@ impl ContainerWriter {
         self.write_changes(snapshot, &status, door, lease, due).await
     }
 
-    /// Writes the instances, renews the lease, and then writes the routes and the list of stopped services.
+    /// Writes the list of stopped services and the instances, renews the lease, and then writes the routes.
     async fn write_changes(
         &mut self,
         snapshot: Arc<Snapshot>,
@@ -275,6 +275,13 @@ impl ContainerWriter {
         // Another node that asks the same engine may have been first. It is relieved when it is gone.
         changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
 
+        // The list comes first, so that other writers can replace a route by the time it responds with 503. Its error
+        // is returned last, because a nearly full disk refuses the list but still takes the deletion of an instance.
+        let own_routes = stored_routes.iter().filter(|(_, stored)| stored.lease == Some(lease));
+        let own_routes = own_routes.filter_map(|(key, stored)| Some((key, stored.revision, stored.route.as_ref()?)));
+        let list = stopped::list(SOURCE_PREFIX, &snapshot, own_routes);
+        let list_result = write_stopped(&self.store, stopped, &list, lease).await;
+
         self.stored = None;
         let are_correct = self.writes.instances(&self.store, changes, lease).await?;
         self.stored = are_correct.then(|| snapshot.clone());
@@ -289,19 +296,10 @@ impl ContainerWriter {
             self.writes.routes(&self.store, txn).await?;
         }
 
-        let own_routes = stored_routes.iter().filter(|(_, stored)| stored.lease == Some(lease));
-        let own_routes = own_routes.filter_map(|(key, stored)| Some((key, stored.revision, stored.route.as_ref()?)));
-        let list = stopped::list(SOURCE_PREFIX, &snapshot, own_routes);
-        let stopped_key = keys::stopped(&status.node_id.to_string());
-        if stopped.is_outdated(&self.store, &stopped_key, &list, lease) {
-            let success = vec![put_or_delete(stopped_key, list.value(), Some(lease))];
-            self.store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
-        }
-
         if due {
             self.expiring_leases = expiring_leases(&self.store, &snapshot, stored_routes, lease).await;
         }
-        Ok(())
+        list_result
     }
 
     /// Returns the route changes, and reports the conflicts.
@@ -325,6 +323,16 @@ impl ContainerWriter {
 fn is_own(record: &Record, door: &Door, snapshot: &Snapshot) -> bool {
     let is_seen = |id: &str| snapshot.services.iter().any(|s| s.tasks.iter().any(|task| task.id == id));
     door.has_written(&record.instance).unwrap_or_else(|| is_seen(record.instance.id.as_str()))
+}
+
+/// Writes this node's list of stopped services, unless the store has it already.
+async fn write_stopped(store: &Store, stopped: &Stopped, list: &StoppedList, lease: LeaseId) -> Result<(), Error> {
+    let key = keys::stopped(&store.status().node_id.to_string());
+    if stopped.is_outdated(store, &key, list, lease) {
+        let success = vec![put_or_delete(key, list.value(), Some(lease))];
+        store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
+    }
+    Ok(())
 }
 
 /// The transaction that makes the changes. `None` if a route cannot be encrypted.

@@ -210,7 +210,9 @@ impl Writer {
 
     /// Writes what differs.
     async fn settle(&mut self, lock: &Lock, due: bool) -> Result<(), Lost> {
-        // Tasks first: those of a new route are there when it comes, and one that stops can't wait.
+        // The list comes first, so that other writers can replace a route by the time it responds with 503.
+        self.publish_stopped(lock).await?;
+        // Tasks before routes: those of a new route are there when it comes, and one that stops can't wait.
         if self.has_records && self.seen.tasks_error.is_none() {
             self.settle_tasks(lock, due).await?;
         }
@@ -218,12 +220,17 @@ impl Writer {
             return Ok(());
         }
         self.publish_report(lock).await?;
+        if !self.is_scrubbed {
+            self.is_scrubbed = self.remove_private_keys(lock).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the list of stopped services' routes, unless the store has it already.
+    async fn publish_stopped(&mut self, lock: &Lock) -> Result<(), Lost> {
         let key = keys::stopped(LOCK);
         if self.stopped.is_outdated(&self.store, &key, &self.own_stopped, lock.lease) {
             self.write(lock, Vec::new(), vec![put_or_delete(key, self.own_stopped.value(), Some(lock.lease))]).await?;
-        }
-        if !self.is_scrubbed {
-            self.is_scrubbed = self.remove_private_keys(lock).await?;
         }
         Ok(())
     }
