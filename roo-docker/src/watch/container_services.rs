@@ -78,9 +78,11 @@ impl ExitedServices {
         let gone = gone.filter(|service| services.iter().all(|other| other.name != service.name));
         let ended = ran.into_iter().filter(|service| !self.running.contains(service));
         let ended = ended.chain(gone.map(|service| service.name.clone()));
-        self.since.extend(ended.map(|service| (service, Instant::now())));
+        // One reading of the clock, so that services that exit in the same poll also expire in the same poll.
+        let now = Instant::now();
+        self.since.extend(ended.map(|service| (service, now)));
         // One that runs again may not listen yet.
-        self.since.retain(|_, since| since.elapsed() < COMES_BACK_WITHIN);
+        self.since.retain(|_, since| now - *since < COMES_BACK_WITHIN);
     }
 }
 
