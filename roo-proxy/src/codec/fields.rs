@@ -94,7 +94,10 @@ impl<'a> Fields<'a> {
             Kind::TransferEncoding => self.transfer_encoding.add(),
             Kind::TraceParent => self.trace_parent.add(),
             // Nearly all messages have one of these two values.
-            Kind::Connection if field.value == b"keep-alive" => self.keep_alive = true,
+            Kind::Connection if field.value == b"keep-alive" => {
+                self.keep_alive = true;
+                self.options = self.options.saturating_add(1);
+            }
             Kind::Connection if field.value == b"close" => {
                 self.close = true;
                 self.options = self.options.saturating_add(1);

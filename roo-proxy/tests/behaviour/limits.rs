@@ -75,6 +75,18 @@ async fn too_many_options_of_connection_are_431() {
 }
 
 #[tokio::test]
+async fn a_lone_keep_alive_counts_among_the_options_of_connection() {
+    let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
+    bench.routes(&[("shop.test:http", upstream.url())]);
+    for (count, expected) in [(64, 200), (65, 431)] {
+        let others = vec!["x-own"; count - 2].join(",");
+        let options = format!("Connection: keep-alive\r\nConnection: close,{others}\r\n");
+        let response = raw(bench.http, &format!("GET / HTTP/1.1\r\nHost: shop.test\r\n{options}\r\n")).await;
+        assert_eq!(status(&response), expected, "{count} options");
+    }
+}
+
+#[tokio::test]
 async fn cookies_in_many_pieces_are_one_field() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
     bench.routes(&[("shop.test:https", upstream.url())]);
