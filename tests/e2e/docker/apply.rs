@@ -21,7 +21,7 @@ async fn a_route_from_labels_is_not_taken_over_pruned_or_exported() -> Result<()
         served_by(&node, "shop.test", 1).await?;
         let roo = Cli::new(&context, &node.api);
         let refused = roo.pipe("routes: {shop.test:http: 127.0.0.1:9}", "apply - --yes --adopt", 1).await?;
-        contains(&refused, &["line 1", "labels of docker:web"])?;
+        contains(&refused, &["line 1", "labels of docker:web", "retry in 10 s"])?;
         contains(&roo.run("route set shop.test:http compress=true", 1).await?, &["labels of docker:web"])?;
         roo.pipe("routes: {}", "apply - --prune --exit-code", 0).await?;
         ensure!(roo.json("export --json").await? == json!({ "routes": {} }) && ask(&node, "shop.test").await? == "1");

@@ -268,7 +268,10 @@ impl Planner<'_> {
                 return Some("adopt");
             }
             Some(Owner::Labels(source)) => {
-                format!("it comes from the labels of {source}; remove the label or this entry")
+                format!(
+                    "it comes from the labels of {source}; remove the label or this entry, or retry in 10 s if you have \
+                     just stopped it"
+                )
             }
             Some(owner) if is_same => {
                 self.plan.unchanged += 1;
