@@ -168,29 +168,32 @@ async fn a_stopped_container_yields_to_every_other_writer_and_is_known_to_all_no
     .await
 }
 
-/// Makes a change after which `a.test` is down, on a node with a slow disk. A route file must be able to replace that route
-/// as soon as it responds with 503.
+/// Takes `a.test` down in the daemon of a node with a slow disk. A route file must be able to replace that route as soon as
+/// the other node responds with 503. That node has no daemon, so its responses depend on the store alone.
 async fn is_replaceable_once_down(state: State, stop: impl FnOnce(&mut State)) -> Result<()> {
     let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
     backends(1..=4).await?;
     let daemon = Daemon::start(&context, "docker", state)?;
     let disk = shim::Control::create(context.path("control"))?;
-    let start = Start::new(&context, "node")
+
+    let plan = Cluster::plan(&context, 2, &["--resolver", &dns.address.to_string()])?;
+    let writer = plan[0]
+        .clone()
         .args(daemon.args())
-        .args(["--resolver", &dns.address.to_string()])
         .environment("LD_PRELOAD", shim::compile(context.dir())?)
         .environment("CHAOS_CONTROL", &disk.path);
-    let node = start.spawn().await?;
-    prints(&node, &["route", "ls"], &["a.test"]).await?;
-    served_by(&node, "a.test", 1).await?;
+    let nodes = [writer.spawn().await?, plan[1].spawn().await?];
+    formed(&nodes).await?;
+    let other = &nodes[1];
+    served_by(other, "a.test", 1).await?;
 
-    disk.slow_disk(Duration::from_millis(300))?;
+    disk.slow_disk(Duration::from_millis(150))?;
     daemon.change(stop);
-    responds(&node, "a.test", "503").await?;
+    responds(other, "a.test", "503").await?;
 
     let file = format!("routes: {{a.test:http: '{}:{PORT}'}}", address(4));
-    Cli::new(&context, &node.api).pipe(&file, "apply - --yes", 0).await?;
-    served_by(&node, "a.test", 4).await
+    Cli::new(&context, &other.api).pipe(&file, "apply - --yes", 0).await?;
+    served_by(other, "a.test", 4).await
 }
 
 /// The instances of `b` and `c` are removed from the store after that of `a`, each with its own write.
@@ -220,6 +223,39 @@ async fn the_route_of_a_service_without_replicas_is_replaceable_once_it_is_down(
     // Swarm changes the replica count first, and then stops the task.
     let state = State { services: vec![service("a", "a.test", 0)], tasks: vec![task("a", 1)], ..State::default() };
     isolated(is_replaceable_once_down(state, |state| state.tasks.clear())).await
+}
+
+#[tokio::test]
+async fn a_manager_with_a_slow_disk_stores_new_services_beside_a_stopped_one() -> Result<()> {
+    isolated(async {
+        let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
+        backends(1..=3).await?;
+        let state = State { services: vec![service("a", "a.test", 1)], tasks: vec![task("a", 1)], ..State::default() };
+        let daemon = Daemon::start(&context, "manager", state)?;
+        let disk = shim::Control::create(context.path("control"))?;
+        let start = Start::new(&context, "node")
+            .args(daemon.args())
+            .args(["--resolver", &dns.address.to_string()])
+            .environment("LD_PRELOAD", shim::compile(context.dir())?)
+            .environment("CHAOS_CONTROL", &disk.path);
+        let node = start.spawn().await?;
+        served_by(&node, "a.test", 1).await?;
+
+        // Two such writes outlast the 3 s TTL of the Swarm writer's lock.
+        disk.slow_disk(Duration::from_millis(1600))?;
+        daemon.change(|state| {
+            state.services = vec![service("a", "a.test", 0), service("b", "b.test", 1)];
+            state.tasks = vec![task("b", 2)];
+        });
+        served_by(&node, "b.test", 2).await?;
+
+        daemon.change(|state| {
+            state.services.push(service("c", "c.test", 1));
+            state.tasks.push(task("c", 3));
+        });
+        served_by(&node, "c.test", 3).await
+    })
+    .await
 }
 
 #[tokio::test]

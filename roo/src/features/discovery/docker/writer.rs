@@ -210,9 +210,7 @@ impl Writer {
 
     /// Writes what differs.
     async fn settle(&mut self, lock: &Lock, due: bool) -> Result<(), Lost> {
-        // The list comes first, so that other writers can replace a route by the time it responds with 503.
-        self.publish_stopped(lock).await?;
-        // Tasks before routes: those of a new route are there when it comes, and one that stops can't wait.
+        // Tasks first: those of a new route are there when it comes, and one that stops can't wait.
         if self.has_records && self.seen.tasks_error.is_none() {
             self.settle_tasks(lock, due).await?;
         }
@@ -220,19 +218,20 @@ impl Writer {
             return Ok(());
         }
         self.publish_report(lock).await?;
+        if let Some(op) = self.stopped_list_op(lock) {
+            self.write(lock, Vec::new(), vec![op]).await?;
+        }
         if !self.is_scrubbed {
             self.is_scrubbed = self.remove_private_keys(lock).await?;
         }
         Ok(())
     }
 
-    /// Writes the list of stopped services' routes, unless the store has it already.
-    async fn publish_stopped(&mut self, lock: &Lock) -> Result<(), Lost> {
+    /// The write of the list of stopped services' routes; `None` if the store has that list already.
+    fn stopped_list_op(&self, lock: &Lock) -> Option<Op> {
         let key = keys::stopped(LOCK);
-        if self.stopped.is_outdated(&self.store, &key, &self.own_stopped, lock.lease) {
-            self.write(lock, Vec::new(), vec![put_or_delete(key, self.own_stopped.value(), Some(lock.lease))]).await?;
-        }
-        Ok(())
+        let is_outdated = self.stopped.is_outdated(&self.store, &key, &self.own_stopped, lock.lease);
+        is_outdated.then(|| put_or_delete(key, self.own_stopped.value(), Some(lock.lease)))
     }
 
     /// Writes the changes of routes in one transaction. `false`: it must be tried again.
@@ -309,7 +308,12 @@ impl Writer {
         changes.retain(|change| !change.is_early(&snapshot, &self.records, &self.led));
         changes.retain(|change| !self.is_foreign(change.key()));
         for changes in changes.chunks(CHANGES_MAX) {
-            let (conditions, ops) = changes.iter().map(|change| change.parts(lease)).unzip();
+            let (conditions, mut ops): (_, Vec<_>) = changes.iter().map(|change| change.parts(lease)).unzip();
+            // In the same transaction, so that other writers can replace a route once the store has none of its tasks.
+            // A nearly full disk would refuse it, and the deletions with it.
+            if !self.store.status().disk_full {
+                ops.extend(self.stopped_list_op(lock));
+            }
             if !self.write(lock, conditions, ops).await? {
                 return Ok(());
             }
@@ -358,7 +362,19 @@ impl Writer {
     /// Writes all of it if nobody has changed any of it meanwhile: whatever changes wakes us again. `false`: the store
     /// did not take it, which the next look tries again.
     async fn write(&mut self, lock: &Lock, conditions: Vec<Compare>, ops: Vec<Op>) -> Result<bool, Lost> {
-        match self.locks.write(lock, conditions, ops).await {
+        // Writes to a slow disk can outlast the lock's TTL. If a renewal fails, the write is still fenced.
+        let keep_renewing = async {
+            loop {
+                let _ = self.locks.keep(lock).await;
+                tokio::time::sleep(TICK).await;
+            }
+        };
+        let written = tokio::select! {
+            written = self.locks.write(lock, conditions, ops) => written,
+            never = keep_renewing => never,
+        };
+
+        match written {
             Ok(Fenced::Written(_) | Fenced::Otherwise) => Ok(true),
             Ok(Fenced::Lost) => Err(Lost),
             Err(Error::LeaseNotFound { .. }) => {
