@@ -45,12 +45,13 @@ pub(crate) async fn failed_checks(bench: &Bench, host: &str) -> RequestFailure {
     report(bench, host).failed_checks.unwrap().failure
 }
 
-/// Responds with the status that the path ends in, or else with 500. It keeps each check.
+/// Responds with the status that the path ends in. Other paths get 500, except on `known.shop.test`. It keeps each check.
 async fn application() -> (Upstream, Arc<Mutex<Vec<Request<()>>>>) {
     let checks = Arc::new(Mutex::new(Vec::new()));
     let shared = checks.clone();
     let upstream = Upstream::serve(move |request: Request<Incoming>| {
-        let status = request.uri().path().rsplit('/').next().unwrap().parse().unwrap_or(500);
+        let otherwise = if request.headers()["host"] == "known.shop.test" { 200 } else { 500 };
+        let status = request.uri().path().rsplit('/').next().unwrap().parse().unwrap_or(otherwise);
         if request.headers().get("user-agent").is_some_and(|agent| agent == AGENT) {
             shared.lock().unwrap().push(request.map(drop));
         }
@@ -115,7 +116,7 @@ async fn a_check_has_the_header_edits_of_its_route() {
 }
 
 #[tokio::test]
-async fn a_route_for_many_hosts_is_checked_with_a_host_that_has_worked_also_after_an_edit() {
+async fn a_route_for_many_hosts_is_checked_with_a_host_whose_root_has_worked_also_after_an_edit() {
     for pattern in ["*.shop.test:http", "*:http"] {
         let bench = start();
         let (upstream, checks) = application().await;
@@ -126,28 +127,30 @@ async fn a_route_for_many_hosts_is_checked_with_a_host_that_has_worked_also_afte
         };
 
         route_to(upstream.url());
-        assert_eq!(visit(&bench, "known.shop.test", "/200").await, 200);
+        assert_eq!(visit(&bench, "known.shop.test", "/").await, 200);
 
         route_to(format!("{}/edited", upstream.url()));
-        assert_eq!(visit(&bench, "failed.shop.test", "/503").await, 503);
+        assert_eq!(visit(&bench, "unknown.shop.test", "/403").await, 403);
+        assert_eq!(visit(&bench, "unknown.shop.test", "/").await, 500);
         until("the route is checked", || !checks.lock().unwrap().is_empty()).await;
         assert_eq!(checks.lock().unwrap()[0].headers()["host"], "known.shop.test", "{pattern}");
     }
 }
 
 #[tokio::test]
-async fn a_route_for_many_hosts_is_not_checked_until_a_host_has_worked() {
+async fn a_route_for_many_hosts_is_not_checked_until_the_root_of_a_host_has_worked() {
     let bench = start();
     let (upstream, checks) = application().await;
     bench.routes(&[("*.shop.test:http", upstream.url()), ("later.test:http", upstream.url())]);
 
-    assert_eq!(visit(&bench, "unknown.shop.test", "/503").await, 503);
+    assert_eq!(visit(&bench, "unknown.shop.test", "/200").await, 200);
+    assert_eq!(visit(&bench, "unknown.shop.test", "/").await, 500);
     // Checks start in the order of the failures.
     assert_eq!(visit(&bench, "later.test", "/503").await, 503);
     failed_checks(&bench, "later.test").await;
 
     assert!(checks.lock().unwrap().iter().all(|check| check.headers()["host"] == "later.test"));
-    assert_eq!(counts(&bench, "*.shop.test"), (1, 1));
+    assert_eq!(counts(&bench, "*.shop.test"), (2, 1));
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ pub(super) struct CheckHeaders {
 
 impl CheckHeaders {
     /// Applies the route's `headers.request` as for a visitor, except that `User-Agent` stays Roo's own. `None` for a route
-    /// such as `*.example` on which no host has worked yet.
+    /// such as `*.example` on which `/` has not worked for any host yet.
     pub(super) fn new(entry: &Entry) -> Option<CheckHeaders> {
         let host = public_host(entry)?;
         let scheme = entry.key.as_ref().map_or(Scheme::Http, |key| key.origin.scheme);
@@ -42,7 +42,7 @@ impl CheckHeaders {
     }
 }
 
-/// The route's host. For a route such as `*.example`, a host that has recently worked for a visitor.
+/// The route's host. For a route such as `*.example`, a host whose `/` has recently worked for a visitor.
 fn public_host(entry: &Entry) -> Option<String> {
     match &entry.key.as_ref()?.origin.host {
         HostPattern::Exact(name) if !entry.has_many_hosts() => Some(name.to_string()),

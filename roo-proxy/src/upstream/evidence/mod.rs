@@ -118,8 +118,8 @@ impl Evidence {
         }
     }
 
-    /// Keeps the host of a successful request for the checks. A failed request's host is of no use, since anybody can request
-    /// a host that the application does not know.
+    /// Keeps the host of a successful `GET /` for the checks. No other request proves that the application knows the host:
+    /// it may serve `/robots.txt` for any host, and still fail at `/`.
     pub(crate) fn record_working_host(&self, host: &[u8]) {
         let Some(mut history) = self.history.get_or_init(Box::default).try_lock() else { return };
         if history.working_host.as_ref().is_none_or(|known| known.as_str().as_bytes() != host) {

@@ -122,17 +122,18 @@ impl Record {
 
     /// `responded` is the time of a response. A failure has the current time.
     fn add_outcome(&self, entry: &Arc<Entry>, request: &Request<'_>, outcome: Option<Outcome>, responded: Millis) {
-        if outcome == Some(Outcome::Success)
-            && entry.has_many_hosts()
-            && let Some(host) = host_of(request)
-        {
-            entry.upstreams.evidence.record_working_host(host);
-        }
-
         match outcome {
             Some(Outcome::Failure(failure)) => self.client.worker.record_failure(entry, failure, self.began),
             Some(outcome) => {
                 let is_root = request.method == "GET" && request.path == "/" && !entry.route.settings().changes_path();
+                if is_root
+                    && outcome == Outcome::Success
+                    && entry.has_many_hosts()
+                    && let Some(host) = host_of(request)
+                {
+                    entry.upstreams.evidence.record_working_host(host);
+                }
+
                 let times = RequestTimes::new(entry.upstreams.clock(self.began), responded);
                 entry.upstreams.evidence.record_request(outcome, is_root, times);
             }
