@@ -1,5 +1,7 @@
 //! Behaviour that depends on the version of a library, so that an update could change it.
 
+use std::process::{Command, Stdio};
+
 use rustls::crypto::SupportedKxGroup;
 use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 use rustls::{HandshakeKind, NamedGroup};
@@ -98,6 +100,34 @@ async fn the_post_quantum_group_wins_wherever_a_client_lists_it() {
     for groups in [[X25519, X25519MLKEM768], [SECP384R1, X25519MLKEM768]] {
         assert_eq!(key_exchange(&bench, &groups).await.0, NamedGroup::X25519MLKEM768);
     }
+}
+
+/// Requests `/` with OpenSSL's client. Returns the response, among the names of the handshake messages.
+fn openssl_get(bench: &Bench, options: &[&str]) -> String {
+    let mut command = Command::new("openssl");
+    command.args(["s_client", "-connect", &bench.https.to_string(), "-servername", "shop.test", "-ign_eof", "-msg"]);
+    let mut client = command.args(options).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+
+    let request = b"GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n";
+    std::io::Write::write_all(client.stdin.as_mut().unwrap(), request).unwrap();
+    String::from_utf8_lossy(&client.wait_with_output().unwrap().stdout).into_owned()
+}
+
+/// The ticket is for SHA-384, and Roo asks for another key share with SHA-256. So the second hello leaves the ticket out.
+#[tokio::test]
+async fn a_client_with_a_former_servers_ticket_survives_a_hello_retry() {
+    let (former, current) = (Bench::start(), Bench::start());
+    for bench in [&former, &current] {
+        bench.routes(&[("shop.test:https", json!({"respond": {"body": "hello"}}).to_string())]);
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let ticket = directory.path().join("ticket").display().to_string();
+    openssl_get(&former, &["-ciphersuites", "TLS_AES_256_GCM_SHA384", "-sess_out", &ticket]);
+
+    let suites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384";
+    let output = openssl_get(&current, &["-ciphersuites", suites, "-groups", "P-521:P-256", "-sess_in", &ticket]);
+    assert_eq!(output.matches("ClientHello").count(), 2, "{output}");
+    assert!(output.contains("TLS_AES_128_GCM_SHA256") && output.contains("HTTP/1.1 200"), "{output}");
 }
 
 #[tokio::test]
