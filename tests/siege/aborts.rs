@@ -72,12 +72,16 @@ async fn settled(front: &Front) -> Result<Held> {
     })
     .await?;
     if options::soak().is_some() {
-        // Nor of any to a service.
-        tokio::time::sleep(roo_proxy::Timeouts::default().idle_upstream + Duration::from_secs(5)).await;
+        // The connections to the services expire, and each route's last check ends.
+        let wait = roo_proxy::Timeouts::default().idle_upstream.max(CHECK_PAUSE_MAX);
+        tokio::time::sleep(wait + Duration::from_secs(5)).await;
     }
     let (pid, tasks) = (front.pid()?, front.measured("roo_proxy_tasks").await?);
     Ok(Held { memory: cost::resident(pid)?, descriptors: cost::descriptors(pid)?, tasks })
 }
+
+/// A visitor who leaves without a response causes a check of the route. The check's task waits for up to this long first.
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The thread's own, and connections of HTTP/2 that are kept for the next requests.
 const TASKS_KEPT_MAX: f64 = 40.0;
