@@ -6,8 +6,8 @@ tools=$HOME/.cache/roo/tools
 # debian_packages TASK: on each line, a package that the task needs and a program or file of it.
 debian_packages() {
   case $1 in
-    core) printf '%s\n' 'pebble pebble' 'knot knotd' 'knot-dnsutils knsupdate' 'iproute2 ip' 'apache2-utils htpasswd' 'php-fpm php-fpm' ;;
-    test) debian_packages core && printf '%s\n' 'curl curl' 'openssl openssl' 'caddy caddy' 'golang-go go' 'tinyproxy-bin tinyproxy' \
+    core) printf '%s\n' 'pebble pebble' 'knot knotd' 'knot-dnsutils knsupdate' 'iproute2 ip' 'apache2-utils htpasswd' 'php-fpm php-fpm' 'openssl openssl' ;;
+    test) debian_packages core && printf '%s\n' 'curl curl' 'caddy caddy' 'golang-go go' 'tinyproxy-bin tinyproxy' \
       'keepalived keepalived' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'nginx-light nginx' 'jq jq' \
       'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
