@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::Context as _;
 use http::Method;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
 use crate::apply::start;
@@ -16,7 +16,7 @@ use crate::support::context::{Context, roo_bin};
 use crate::support::ports::free_address;
 use crate::support::process::{Process, python};
 use crate::support::wait::until;
-use crate::support::{Result, ensure};
+use crate::support::{Result, cli, ensure};
 
 const ROUTE: &str = r#"{"respond": {"body": "ok"}}"#;
 
@@ -197,4 +197,38 @@ sys.stdin.read()";
     has_status(node.api.address, "localhost", "/livez", 503).await?;
     ensure!(tracer.wait().await?.success());
     has_status(node.api.address, "localhost", "/livez", 200).await
+}
+
+#[tokio::test]
+async fn status_says_that_transfers_were_closed_for_lack_of_memory() -> Result<()> {
+    let application = TcpListener::bind("127.0.0.1:0").await?;
+    let destination = format!("http://{}", application.local_addr()?);
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = application.accept().await {
+            tokio::spawn(async move {
+                socket.readable().await?;
+                socket.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n").await?;
+                tokio::io::copy(&mut tokio::io::repeat(b':'), &mut socket).await
+            });
+        }
+    });
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").args(["--memory-budget=16MB"])).await?;
+    node.route("app.test:http", &destination).await?;
+    node.route("later.test:http", ROUTE).await?;
+    has_status(node.http, "later.test", "/", 200).await?;
+
+    let mut paused = Vec::new();
+    for _ in 0..200 {
+        let mut client = TcpStream::connect(node.http).await?;
+        client.write_all(b"GET / HTTP/1.1\r\nHost: app.test\r\n\r\n").await?;
+        paused.push(client);
+    }
+
+    until("the status names the shortage", async || {
+        let status = cli::text(&cli::roo(Some(&node), &["status"]).await?);
+        ensure!(status.contains("closed transfers for lack of memory"), "{status}");
+        Ok(())
+    })
+    .await
 }

@@ -37,6 +37,11 @@ impl Control {
         self.0.spools.shortages.load(Relaxed)
     }
 
+    /// How many transfers were refused or closed so far, because the [memory budget](Control::set_memory_budget) was full.
+    pub fn memory_shortages(&self) -> u64 {
+        self.0.budget.lost_transfers()
+    }
+
     /// The part of the [memory budget](Control::set_memory_budget) that is in use.
     pub fn stalled_bytes(&self) -> usize {
         self.0.budget.used()

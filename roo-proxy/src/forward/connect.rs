@@ -19,10 +19,8 @@ use tokio_rustls::TlsConnector;
 use crate::codec::proxy_protocol::Ends;
 use crate::config::Timeouts;
 use crate::message::peer::Peer;
-use crate::net::budget::Memory;
 use crate::net::deadline::Activity;
 use crate::net::descriptors::outside_reserve;
-use crate::net::socket_buffers::{RECEIVE_BYTES_MIN, ReceiveBuffer};
 use crate::net::stream::Stream;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, Connection, UpstreamStream};
@@ -53,12 +51,10 @@ pub(crate) async fn connect(
     key: Key,
     deadline: Instant,
 ) -> Result<Box<Connection>, ConnectError> {
-    let unread_max = (Memory::current() == Memory::Short).then_some(RECEIVE_BYTES_MIN);
-    let (stream, activity) = open_within(worker, upstream, &key.address, ends, unread_max, deadline).await?;
+    let (stream, activity) = open_within(worker, upstream, &key.address, ends, deadline).await?;
     let mut connection = Box::new(Connection::new(stream, activity, key));
     // A FastCGI connection is never idle, and a slow response starts its own probes.
     connection.lacks_socket_options = !upstream.is_fastcgi;
-    connection.receive_buffer = ReceiveBuffer::of_response(unread_max.is_some());
     let global = worker.shared.config.timeouts.idle_upstream;
     connection.idle_timeout = upstream.idle_timeout.or((global != *DEFAULT_IDLE_TIMEOUT).then_some(global));
     Ok(connection)
@@ -72,8 +68,7 @@ pub(crate) async fn connect_http2(
     ends: &Ends,
     deadline: Instant,
 ) -> Result<Link, ConnectError> {
-    // Its socket is always read. The windows of its streams limit what is unread.
-    let (stream, _) = open_within(worker, upstream, address, ends, None, deadline).await?;
+    let (stream, _) = open_within(worker, upstream, address, ends, deadline).await?;
     stream.set_write_options();
     stream.enable_keepalive();
     if let UpstreamStream::Tls(stream) = &stream
@@ -92,12 +87,11 @@ pub(super) async fn open_within(
     upstream: &Upstream,
     address: &Address,
     ends: &Ends,
-    unread_max: Option<usize>,
     deadline: Instant,
 ) -> Result<Opened, ConnectError> {
     let is_in_handshake = Cell::new(false);
     // Pinned here, so that it is not copied into the timeout.
-    let opening = pin!(open(worker, upstream, address, ends, unread_max, &is_in_handshake));
+    let opening = pin!(open(worker, upstream, address, ends, &is_in_handshake));
     match tokio::time::timeout_at(deadline, opening).await {
         Ok(opened) => opened,
         Err(_) if is_in_handshake.get() => Err(ConnectError::TlsTimeout),
@@ -113,18 +107,17 @@ async fn open(
     upstream: &Upstream,
     address: &Address,
     ends: &Ends,
-    unread_max: Option<usize>,
     is_in_handshake: &Cell<bool>,
 ) -> Result<Opened, ConnectError> {
     let activity = worker.sweep.activity();
     let stream = match address {
         Address::Ip(address) => {
             check_address(worker, upstream, *address)?;
-            let socket = match connect_tcp(*address, unread_max).await {
+            let socket = match connect_tcp(*address).await {
                 Err(refused) if upstream.is_localhost && address.ip() == Ipv4Addr::LOCALHOST => {
                     let other = (Ipv6Addr::LOCALHOST, address.port()).into();
                     check_address(worker, upstream, other)?;
-                    connect_tcp(other, unread_max).await.map_err(|_| refused)
+                    connect_tcp(other).await.map_err(|_| refused)
                 }
                 connected => connected,
             };
@@ -165,12 +158,8 @@ fn check_address(worker: &Worker, upstream: &Upstream, address: SocketAddr) -> R
     address_filter::ip(address, &upstream.allowed_addresses, listeners.iter()).map_err(ConnectError::Forbidden)
 }
 
-async fn connect_tcp(address: SocketAddr, unread_max: Option<usize>) -> io::Result<TcpStream> {
+async fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = outside_reserve(Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?)?;
-    if let Some(bytes) = unread_max {
-        // Before it connects, since the upstream is told then how much room there is.
-        let _ = socket.set_recv_buffer_size(bytes / 2);
-    }
     match socket.connect(&address.into()) {
         Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => return Err(error),
         _ => {}

@@ -90,7 +90,7 @@ async fn try_instances(
 
     loop {
         let instance = picked.instance().clone();
-        let opening = open_within(worker, &instance.upstream, &instance.address, ends, None, deadline(worker, entry));
+        let opening = open_within(worker, &instance.upstream, &instance.address, ends, deadline(worker, entry));
         let failure = match opening.await {
             _ if !pick::is_member(worker, entry, &instance) || is_replaced(worker, entry) => return Ok(None),
             Ok((stream, _)) => {

@@ -1,5 +1,6 @@
 //! Sockets, buffers, deadlines and HTTP/2 flow control, for both the client and the upstream side.
 
+mod autotuning;
 pub(crate) mod backlog;
 pub(crate) mod budget;
 pub(crate) mod buffer;

@@ -1,8 +1,10 @@
 //! Sizes the kernel's buffers on both sides of a transfer that waits for its receiver.
 //!
-//! An automatic receive buffer queues megabytes behind a slow receiver. A fixed one costs more CPU time to read, limits a
-//! distant sender, and cannot become automatic again. So a buffer is fixed only while memory is short, or once the receiver
-//! has proved slow. From then on its size follows the rate of the transfer.
+//! An automatic receive buffer queues megabytes behind a slow receiver. A fixed buffer costs more CPU time to read, and limits a
+//! distant sender. So a buffer is fixed only while memory is short, at a size that follows the rate of the transfer. The buffer
+//! becomes automatic again when the transfer ends, or when memory is roomy and the transfer waits for its sender.
+//!
+//! No buffer is fixed before `connect`: the handshake would then choose a window scale that allows only 64 KiB for good.
 
 use std::time::Duration;
 
@@ -10,18 +12,15 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use super::autotuning;
 use super::budget::Memory;
-use super::h2_window::WINDOW_BYTES_MAX;
 use super::stream::UNSENT_BYTES_MAX;
 
 /// The smallest receive buffer. All sizes here include the kernel's overhead, and are twice the value of `SO_RCVBUF`.
-pub(crate) const RECEIVE_BYTES_MIN: usize = 32 * 1024;
+const RECEIVE_BYTES_MIN: usize = 32 * 1024;
 
 /// The largest fixed receive buffer while memory is short.
 const SHORT_RECEIVE_BYTES_MAX: usize = 256 * 1024;
-
-/// A receiver has proved slow if it was the limit throughout an interval, and took less than this each second.
-const SLOW_RATE: usize = 512 * 1024;
 
 /// A sender waits for a timer if the window is smaller than a few segments. On loopback, a segment has 64 KiB.
 const SEGMENTS_MIN: usize = 4;
@@ -39,8 +38,10 @@ pub(crate) const SEGMENT_BYTES: usize = 16 * 1024;
 pub(crate) struct ReceiveBuffer {
     /// `None` while the kernel chooses the size.
     fixed_bytes: Option<usize>,
-    /// Whether a slow receiver is a reason to fix the size. It is not if the socket outlives the transfer.
-    follows_slow_receiver: bool,
+    /// The size that the kernel had chosen when the buffer was fixed.
+    automatic_bytes: usize,
+    /// Whether the kernel has refused to make the buffer automatic again.
+    is_locked: bool,
     interval: Option<Interval>,
     held_bytes: usize,
     measure_at: u64,
@@ -55,13 +56,12 @@ struct Interval {
 }
 
 impl ReceiveBuffer {
-    /// For an upstream's response. `is_smallest` if the socket was opened with [`RECEIVE_BYTES_MIN`].
-    pub(crate) fn of_response(is_smallest: bool) -> ReceiveBuffer {
-        let fixed_bytes = is_smallest.then_some(RECEIVE_BYTES_MIN);
-        ReceiveBuffer { fixed_bytes, follows_slow_receiver: true, ..ReceiveBuffer::default() }
+    #[inline]
+    pub(crate) fn is_automatic(&self) -> bool {
+        self.fixed_bytes.is_none() && !self.is_locked
     }
 
-    pub(crate) fn is_fixed(&self) -> bool {
+    fn is_fixed(&self) -> bool {
         self.fixed_bytes.is_some()
     }
 
@@ -72,13 +72,12 @@ impl ReceiveBuffer {
 
     /// The transfer waits for its receiver, after `read` bytes in all. Returns what the buffer holds once it is full.
     pub(crate) fn blocked(&mut self, socket: &TcpStream, read: u64) -> usize {
-        let memory = Memory::current();
-        match self.end_interval(read, true) {
-            Some((rate, _)) if self.is_fixed() || self.follows_slow_receiver && rate < SLOW_RATE => {
-                self.shrink(socket, (rate / 4).min(largest(memory)));
+        if Memory::current() == Memory::Short {
+            match self.end_interval(read, true) {
+                _ if !self.is_fixed() => self.fix(socket),
+                Some((rate, _)) => self.shrink(socket, (rate / 4).min(SHORT_RECEIVE_BYTES_MAX)),
+                None => {}
             }
-            _ if memory == Memory::Short && !self.is_fixed() => self.shrink(socket, RECEIVE_BYTES_MIN),
-            _ => {}
         }
 
         if read >= self.measure_at {
@@ -98,20 +97,23 @@ impl ReceiveBuffer {
             return;
         };
 
-        if let Some((rate, false)) = self.end_interval(read, false) {
+        if Memory::current() == Memory::Roomy {
+            self.release(socket);
+        } else if let Some((rate, false)) = self.end_interval(read, false) {
             // The window is half of the buffer, so this lets the rate grow for round trips of up to half a second.
-            let bytes = rate.next_power_of_two().min(largest(Memory::current()));
+            let bytes = rate.next_power_of_two().min(SHORT_RECEIVE_BYTES_MAX);
             if bytes > fixed_bytes {
                 self.resize(socket, bytes);
             }
         }
     }
 
-    /// The transfer is over, and the socket may carry another one. A fixed buffer gets the largest size, so that it does
-    /// not limit that transfer.
+    /// Makes a fixed buffer automatic again. Call it at the end of a transfer whose socket may carry another transfer.
+    #[cold]
     pub(crate) fn release(&mut self, socket: &TcpStream) {
         if self.is_fixed() {
-            self.resize(socket, largest(Memory::Roomy));
+            let is_locked = autotuning::resume(socket, self.automatic_bytes).is_err();
+            *self = ReceiveBuffer { is_locked, ..ReceiveBuffer::default() };
         }
     }
 
@@ -130,9 +132,14 @@ impl ReceiveBuffer {
         Some((rate as usize, ended.was_blocked))
     }
 
+    fn fix(&mut self, socket: &TcpStream) {
+        self.automatic_bytes = size_of_buffer(socket);
+        self.shrink(socket, RECEIVE_BYTES_MIN);
+    }
+
     fn shrink(&mut self, socket: &TcpStream, bytes: usize) {
         let bytes = bytes.max(RECEIVE_BYTES_MIN).next_power_of_two();
-        let before = self.fixed_bytes.unwrap_or_else(|| size_of_buffer(socket));
+        let before = self.fixed_bytes.unwrap_or(self.automatic_bytes);
         if self.is_fixed() && bytes >= before {
             return;
         }
@@ -146,13 +153,6 @@ impl ReceiveBuffer {
             self.fixed_bytes = Some(bytes);
             self.measure_at = 0;
         }
-    }
-}
-
-fn largest(memory: Memory) -> usize {
-    match memory {
-        Memory::Roomy => 2 * WINDOW_BYTES_MAX as usize,
-        Memory::Short => SHORT_RECEIVE_BYTES_MAX,
     }
 }
 
@@ -203,34 +203,49 @@ mod tests {
         (socket.connect(listener.local_addr().unwrap()).await.unwrap(), listener)
     }
 
+    /// Memory is short until the charge is dropped.
+    fn make_memory_short() -> Charge {
+        let budget = Arc::new(Budget::unlimited(1));
+        budget.set_limit(4 << 20);
+        budget.install();
+        Charge::new(3 << 20)
+    }
+
     #[tokio::test]
-    async fn with_roomy_memory_only_a_slow_receiver_gets_a_fixed_buffer() {
+    async fn with_roomy_memory_a_slow_receiver_keeps_an_automatic_buffer() {
         let (socket, _listener) = socket().await;
         tokio::time::pause();
-        let mut buffer = ReceiveBuffer::of_response(false);
+        let mut buffer = ReceiveBuffer::default();
 
-        buffer.blocked(&socket, 0);
-        advance(INTERVAL).await;
-        buffer.blocked(&socket, 10_000_000);
-        assert!(!buffer.is_fixed(), "a fast receiver");
+        for second in 0..10 {
+            buffer.blocked(&socket, second * 10_000);
+            advance(INTERVAL).await;
+        }
+        assert!(buffer.is_automatic());
+    }
 
-        buffer.drained(&socket, 10_000_000);
-        advance(60 * INTERVAL).await;
-        buffer.blocked(&socket, 10_100_000);
-        assert!(!buffer.is_fixed(), "a sender that paused");
+    #[tokio::test]
+    async fn a_buffer_gets_its_size_back_when_memory_is_roomy_again() {
+        let (socket, _listener) = socket().await;
+        let can_unlock = autotuning::resume(&socket, 2 << 20).is_ok();
+        let before = size_of_buffer(&socket);
+        assert!(before >= 2 << 20 || !can_unlock, "{before}");
 
-        advance(INTERVAL).await;
-        assert_eq!(buffer.blocked(&socket, 10_130_000), RECEIVE_BYTES_MIN);
+        let others = make_memory_short();
+        let mut buffer = ReceiveBuffer::default();
+        assert_eq!(buffer.blocked(&socket, 0), RECEIVE_BYTES_MIN);
+
+        drop(others);
+        buffer.drained(&socket, 0);
+        assert!(size_of_buffer(&socket) >= before);
+        assert_eq!(buffer.is_automatic(), can_unlock);
     }
 
     #[tokio::test]
     async fn with_short_memory_a_buffer_is_small_until_it_limits_the_transfer() {
         let (socket, _listener) = socket().await;
         tokio::time::pause();
-        let budget = Arc::new(Budget::unlimited(1));
-        budget.set_limit(1 << 20);
-        budget.install();
-        let _others = Charge::new(1 << 19);
+        let _others = make_memory_short();
         let mut buffer = ReceiveBuffer::default();
 
         assert_eq!(buffer.blocked(&socket, 0), RECEIVE_BYTES_MIN);

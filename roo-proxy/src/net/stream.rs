@@ -1,14 +1,14 @@
 //! A socket that tells its connection's activity of every byte moved.
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use nix::poll::{PollFd, PollFlags, poll};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use socket2::SockRef;
@@ -34,7 +34,7 @@ const TLS_READ_BYTES: usize = 4 * 1024;
 /// Fails with `WouldBlock` while the socket holds more than half of its `TCP_NOTSENT_LOWAT` unsent. A write would not tell:
 /// the kernel fills its last segment, up to 64 KiB, whatever the mark is.
 fn check_low_water(socket: &TcpStream) -> io::Result<()> {
-    match poll(&mut [PollFd::new(socket.as_raw_fd(), PollFlags::POLLOUT)], 0) {
+    match poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLOUT)], PollTimeout::ZERO) {
         Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
         // The next write reports a broken socket.
         Ok(_) | Err(_) => Ok(()),

@@ -254,6 +254,17 @@ impl Connection {
         }
     }
 
+    /// Returns `false` if the receive buffer stays fixed.
+    #[inline(always)]
+    pub(crate) fn make_buffer_automatic(&mut self) -> bool {
+        if !self.receive_buffer.is_automatic()
+            && let Some(socket) = self.stream.socket()
+        {
+            self.receive_buffer.release(socket);
+        }
+        self.receive_buffer.is_automatic()
+    }
+
     /// Moves all that was read to a connection without a socket.
     pub(crate) fn split_off_response(&mut self, activity: Rc<Activity>, has_failed: bool) -> Connection {
         let mut response = Connection::new(UpstreamStream::Released { has_failed }, activity, self.key.clone());

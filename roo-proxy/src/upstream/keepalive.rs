@@ -3,10 +3,10 @@
 //! The keepalive probes start when the response is 1 to 2 s late.
 
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
-use nix::poll::{PollFd, PollFlags, poll};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
@@ -33,7 +33,7 @@ pub(crate) fn start_probing(socket: &TcpStream, timeout: Duration) -> io::Result
 pub(crate) fn has_sent_all(socket: &TcpStream) -> io::Result<bool> {
     // With this mark, a socket is writable only without unsent bytes.
     SockRef::from(socket).set_tcp_notsent_lowat(1)?;
-    let ready = poll(&mut [PollFd::new(socket.as_raw_fd(), PollFlags::POLLOUT)], 0);
+    let ready = poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLOUT)], PollTimeout::ZERO);
     SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     Ok(ready? > 0)
 }

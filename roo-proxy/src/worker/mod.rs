@@ -30,7 +30,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::message::failure::Failure;
 use crate::message::header_cache::HeaderCache;
-use crate::net::budget::Memory;
 use crate::net::buffer::Buffers;
 use crate::net::deadline::Sweep;
 use crate::router::Entry;
@@ -154,10 +153,8 @@ impl Worker {
         }
         if connection.input.is_empty() {
             self.buffers.give(std::mem::take(&mut connection.input));
-            // The pool reuses its newest connection first. A fixed receive buffer would therefore slow down large
-            // responses long after the reason for it has ended.
-            let is_too_narrow = connection.receive_buffer.is_fixed() && Memory::current() == Memory::Roomy;
-            if is_complete && !is_too_narrow {
+            // A fixed receive buffer would slow down later responses, long after memory was short.
+            if is_complete && connection.make_buffer_automatic() {
                 self.pool.put(connection);
             }
         }

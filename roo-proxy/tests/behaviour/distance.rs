@@ -125,7 +125,7 @@ async fn unread_upload_bytes_are_charged_and_shrink_the_window_once_memory_is_sh
     let silent = Upstream::listen(async |_socket| std::future::pending().await).await;
     let route = json!({"to": silent.url(), "auth": {"forward": {"url": silent.url(), "timeout": "1m"}}});
     let bench = bench(route.to_string());
-    bench.control.set_memory_budget(4 * MIB);
+    bench.control.set_memory_budget(3 * MIB / 2);
     let client = Uploader::connect(&bench).await;
 
     let mut upload = client.open().await;
@@ -145,7 +145,7 @@ async fn unread_upload_bytes_are_charged_and_shrink_the_window_once_memory_is_sh
 async fn the_window_of_an_upload_stays_within_a_small_budget() {
     let upstream = sink().await;
     let bench = bench(upstream.unbuffered());
-    bench.control.set_memory_budget(16 * MIB);
+    bench.control.set_memory_budget(4 * MIB);
     let client = Uploader::connect(&bench).await;
 
     let mut upload = client.open().await;
@@ -178,7 +178,7 @@ async fn the_window_of_a_distant_upstream_grows_while_the_budget_has_room() {
     assert!(window(&mut download().await) > MIB / 8);
     assert_eq!(upstream.connections(), 1);
 
-    bench.control.set_memory_budget(MIB);
+    bench.control.set_memory_budget(MIB / 4);
     assert_eq!(window(&mut download().await), MIB / 8);
     assert_eq!(upstream.connections(), 2);
 }

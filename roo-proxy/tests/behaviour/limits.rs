@@ -337,7 +337,7 @@ async fn the_upload_window_follows_the_memory_in_use_and_not_the_idle_connection
     for client in &mut crowd[..12] {
         client.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
     }
-    until("memory is short", || bench.control.stalled_bytes() > BUDGET / 6).await;
+    until("memory is short", || bench.control.stalled_bytes() > BUDGET / 8 * 5).await;
     assert_eq!(granted(&bench).await, 64 << 10);
 }
 

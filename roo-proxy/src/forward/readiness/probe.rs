@@ -157,7 +157,7 @@ pub(super) async fn connect(
     if upstream.is_http2 {
         return Box::pin(connect_http2(worker, upstream, address, &ends, deadline)).await.map(drop);
     }
-    let (mut stream, _) = Box::pin(open_within(worker, upstream, address, &ends, None, deadline)).await?;
+    let (mut stream, _) = Box::pin(open_within(worker, upstream, address, &ends, deadline)).await?;
 
     // The server of a TCP route may close a silent connection, and must get no HTTP request.
     let may_be_published = matches!(address, Address::Ip(_)) && upstream.tls.is_none() && entry.may_probe();
@@ -198,7 +198,7 @@ async fn has_server(
     connect_timeout: Duration,
 ) -> bool {
     let deadline = Instant::now() + connect_timeout;
-    let Ok((mut stream, _)) = open_within(worker, upstream, address, ends, None, deadline).await else { return false };
+    let Ok((mut stream, _)) = open_within(worker, upstream, address, ends, deadline).await else { return false };
     let request = if upstream.is_fastcgi {
         FASTCGI_GET_VALUES.to_vec()
     } else {

@@ -118,7 +118,7 @@ impl Sending<'_> {
             return true;
         }
         let (ends, deadline) = (&self.outgoing.peer.ends, Instant::now() + self.connect_timeout());
-        match open_within(self.worker, &instance.upstream, &instance.address, ends, None, deadline).await {
+        match open_within(self.worker, &instance.upstream, &instance.address, ends, deadline).await {
             Ok((mut stream, _)) => matches!(timeout(CONFIRM_AFTER, stream.read_u8()).await, Ok(Err(_))),
             Err(error) => error.suggests_restart(),
         }

@@ -4,11 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use tokio::time::sleep;
 
-use super::{BUDGET, Reservation, Stall, is_full, stall};
+use super::{BUDGET, Reservation, Stall, count_lost_transfer, is_full, stall};
 
 /// A body is large from this size on. It is also about what a slow transfer holds while memory is short.
 pub(crate) const LARGE_BYTES: usize = 128 * 1024;
@@ -48,7 +48,10 @@ pub(crate) async fn wait(bytes: usize) -> Option<Reservation> {
         if stall.poll_refused(context, bytes).is_ready() {
             return Poll::Ready(None);
         }
-        timeout.as_mut().poll(context).map(|()| None)
+
+        ready!(timeout.as_mut().poll(context));
+        count_lost_transfer();
+        Poll::Ready(None)
     })
     .await
 }

@@ -33,10 +33,10 @@ async fn tick() {
 fn the_state_follows_the_bytes_in_use() {
     install();
 
-    let small = Charge::new(LIMIT / 8);
+    let small = Charge::new(LIMIT / 2);
     assert_eq!(Memory::current(), Memory::Roomy);
 
-    let large = Charge::new(LIMIT / 8 * 6);
+    let large = Charge::new(LIMIT / 8 * 3);
     assert_eq!((Memory::current(), is_full()), (Memory::Short, false));
 
     let last = Charge::new(1);
@@ -47,17 +47,19 @@ fn the_state_follows_the_bytes_in_use() {
 }
 
 #[test]
-fn a_reservation_ends_with_the_second_sweep() {
+fn a_reservation_counts_only_towards_a_full_budget_and_ends_with_the_second_sweep() {
     install();
-    let reservation = Reservation::new(LIMIT);
+    let reservation = Reservation::new(LIMIT / 8 * 7);
+    assert_eq!((Memory::current(), is_full()), (Memory::Roomy, false));
 
+    let _others = Charge::new(1);
     sweep();
     assert!(is_full());
     sweep();
-    assert_eq!(Memory::current(), Memory::Roomy);
+    assert!(!is_full());
 
     drop(reservation);
-    assert_eq!(Memory::current(), Memory::Roomy);
+    assert!(!is_full());
 }
 
 #[tokio::test(start_paused = true)]
@@ -79,6 +81,7 @@ async fn a_full_budget_closes_only_transfers_that_have_stopped_for_ten_seconds()
         tick().await;
     }
     assert_eq!(budget.used(), LIMIT / 4 * 3);
+    assert_eq!(budget.lost_transfers(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,9 +4,11 @@
 //!
 //! | in use | effect |
 //! |---|---|
-//! | over an eighth of the budget | memory is [short](Memory::Short): buffers and receive windows are small |
+//! | over half of the budget | memory is [short](Memory::Short): buffers and receive windows are small |
 //! | over seven eighths | the budget is full: [stopped](stall) transfers are closed, and new large transfers [wait](admission) |
 //! | over nine eighths | the budget overflows: waiting transfers are refused, and then the slowest ones are closed |
+//!
+//! Up to the half, nothing is held back or throttled. [Reservations](Reservation) have no effect until they fill the budget.
 
 pub(crate) mod admission;
 #[cfg(test)]
@@ -78,6 +80,8 @@ pub(crate) struct Budget {
     bytes: [AtomicUsize; 3],
     stopped_after_millis: AtomicU64,
     workers: usize,
+    /// How many transfers were refused or closed for lack of memory.
+    lost_transfers: AtomicU64,
 }
 
 impl Budget {
@@ -87,6 +91,7 @@ impl Budget {
             bytes: Default::default(),
             stopped_after_millis: AtomicU64::new(STOPPED_AFTER_MILLIS),
             workers: workers.max(1),
+            lost_transfers: AtomicU64::new(0),
         }
     }
 
@@ -112,14 +117,18 @@ impl Budget {
         self.bytes_of(Use::Transfer) + self.bytes_of(Use::Waiting)
     }
 
+    pub(crate) fn lost_transfers(&self) -> u64 {
+        self.lost_transfers.load(Relaxed)
+    }
+
     fn bytes_of(&self, used_for: Use) -> usize {
         self.bytes[used_for as usize].load(Relaxed)
     }
 
     /// The state of the memory if `more` bytes were in use too.
     pub(crate) fn memory_with(&self, more: usize) -> Memory {
-        let bytes = self.used() + self.bytes_of(Use::Reserved) + more;
-        if bytes <= ROOMY_BYTES_MAX.min(self.limit() / 8) { Memory::Roomy } else { Memory::Short }
+        let is_short = self.used() + more > ROOMY_BYTES_MAX.min(self.limit() / 2) || self.is_full_with(more);
+        if is_short { Memory::Short } else { Memory::Roomy }
     }
 
     /// Whether the budget would be full if `more` bytes were in use too.
@@ -184,6 +193,11 @@ pub(crate) fn has_room_for(bytes: usize) -> bool {
     BUDGET.with_borrow(|budget| budget.memory_with(bytes) == Memory::Roomy)
 }
 
+/// Counts a transfer that is refused or closed for lack of memory.
+pub(crate) fn count_lost_transfer() {
+    BUDGET.with_borrow(|budget| budget.lost_transfers.fetch_add(1, Relaxed));
+}
+
 /// Each worker calls it once a tick: time has passed, and other workers have changed their charges.
 pub(crate) fn sweep() {
     reservation::expire();
@@ -193,17 +207,32 @@ pub(crate) fn sweep() {
 }
 
 /// Bytes that count as in use until this is dropped. It must stay on its worker's thread.
-pub(crate) struct Charge(usize);
+pub(crate) struct Charge {
+    used_for: Use,
+    bytes: usize,
+}
 
 impl Charge {
     pub(crate) fn new(bytes: usize) -> Charge {
-        account(Use::Transfer, 0, bytes);
-        Charge(bytes)
+        Charge::of(Use::Transfer, bytes)
+    }
+
+    /// `None` if the bytes exceed the budget. With a full budget the transfer may be waiting for its [admission], which
+    /// its own charge must not delay.
+    pub(crate) fn within_budget(bytes: usize) -> Option<Charge> {
+        let fits = BUDGET.with_borrow(|budget| budget.used() + bytes <= budget.limit());
+        let used_for = if is_full() { Use::Waiting } else { Use::Transfer };
+        fits.then(|| Charge::of(used_for, bytes))
+    }
+
+    fn of(used_for: Use, bytes: usize) -> Charge {
+        account(used_for, 0, bytes);
+        Charge { used_for, bytes }
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        account(Use::Transfer, self.0, 0);
+        account(self.used_for, self.bytes, 0);
     }
 }

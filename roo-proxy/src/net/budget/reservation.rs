@@ -1,7 +1,7 @@
 //! Memory that a new transfer is about to need.
 //!
 //! A transfer is charged only once its peer blocks it, which takes a moment. Without reservations, a crowd that arrives at
-//! once would find the budget empty, and all of it would be admitted with large buffers.
+//! once would all be admitted, and overflow the budget.
 
 use std::cell::Cell;
 
@@ -19,7 +19,7 @@ thread_local! {
     static RESERVED: Cell<Reserved> = const { Cell::new(Reserved { sweeps: 0, bytes: [0; 2] }) };
 }
 
-/// Counts bytes as in use until it is dropped, and at most until its worker's second sweep. It must stay on that thread.
+/// Counts bytes towards a full budget until it is dropped, and at most until its worker's second sweep. It must stay on that thread.
 pub(crate) struct Reservation {
     bytes: usize,
     sweeps: u64,

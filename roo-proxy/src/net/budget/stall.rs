@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{BUDGET, Budget, Use, account};
+use super::{BUDGET, Budget, Use, account, count_lost_transfer};
 use crate::map::Map;
 
 /// The name of the counter of evicted transfers.
@@ -54,6 +54,7 @@ impl Stalls {
     fn evict(&mut self, id: u64) {
         let Some(entry) = self.remove(id) else { return };
         entry.waker.wake();
+        count_lost_transfer();
         if entry.used_for == Use::Waiting {
             return;
         }

@@ -1,8 +1,16 @@
 //! The receive windows of a connection. That of its streams is fixed by the handshake, so only the connection's can change.
 //!
-//! quinn does not report unread bytes. So a large body is charged its whole window for as long as it is open.
+//! A large body that nobody reads would fill the connection's window, and block all other requests. So the connection's window
+//! grows by a window for that body: at once while memory is roomy, and otherwise when the body begins to wait.
+//!
+//! quinn does not report unread bytes. So a body is charged its whole window for as long as it is open.
 
 use std::cell::Cell;
+use std::pin::Pin;
+use std::task::Context;
+use std::time::Duration;
+
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::net::budget::{Charge, has_room_for};
 use crate::net::h2_window::WINDOW_BYTES_MAX;
@@ -11,14 +19,17 @@ use crate::net::h2_window::WINDOW_BYTES_MAX;
 pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 pub(super) const LARGE_STREAM_WINDOW_BYTES: u32 = WINDOW_BYTES_MAX;
 
-/// Unread request bytes of a connection, besides those of the bodies that have a [`BodyWindow`].
+/// Unread request bytes of a connection, besides those of the bodies that have a window of their own.
 pub(super) const RECEIVE_WINDOW_BYTES: u32 = 256 << 10;
 
 /// A connection gets large stream windows if memory would stay roomy with so many of them.
 const LARGE_WINDOWS_MIN: usize = 4;
 
 /// A request body counts as large from this size on.
-pub(super) const LARGE_UPLOAD_BYTES: u64 = 64 << 10;
+const LARGE_UPLOAD_BYTES: u64 = 64 << 10;
+
+/// A body waits if nobody has asked for more of it for this long.
+const WAITS_AFTER: Duration = Duration::from_millis(250);
 
 pub(super) struct ReceiveWindow {
     pub(super) has_large_streams: bool,
@@ -26,11 +37,6 @@ pub(super) struct ReceiveWindow {
     bytes: Cell<u32>,
     /// Whether it has ever grown. QUIC cannot take credit back, so the client may still have some.
     has_grown: Cell<bool>,
-}
-
-/// The part of the connection's window that was added for one large body, so that the body blocks no other request.
-pub(super) struct BodyWindow {
-    _charge: Charge,
 }
 
 impl ReceiveWindow {
@@ -44,26 +50,79 @@ impl ReceiveWindow {
         if self.has_large_streams { LARGE_STREAM_WINDOW_BYTES } else { STREAM_WINDOW_BYTES }
     }
 
-    /// Adds a stream's window to the connection's, if memory stays roomy with that.
-    pub(super) fn grow(&self, quic: &quinn::Connection) -> Option<BodyWindow> {
-        let more = self.stream_bytes();
-        if !has_room_for(more as usize) {
-            return None;
-        }
-
+    fn grow(&self, quic: &quinn::Connection, bytes: u32, charge: Charge) -> BodyWindow {
         self.has_grown.set(true);
-        self.bytes.update(|bytes| bytes + more);
+        self.bytes.update(|total| total + bytes);
         quic.set_receive_window(self.bytes.get().into());
-        Some(BodyWindow { _charge: Charge::new(more as usize) })
+        BodyWindow::Own { bytes, _charge: charge }
+    }
+}
+
+/// What one request body has of its connection's window.
+pub(super) enum BodyWindow {
+    /// The body is too small to block other requests.
+    Unneeded,
+    /// The body needs a window of `bytes` if it waits. `timer` runs from the last read, unless the reader `wants_more`.
+    Shared { bytes: u32, timer: Pin<Box<Sleep>>, wants_more: bool },
+    /// The connection's window has grown by `bytes`.
+    Own { bytes: u32, _charge: Charge },
+}
+
+impl BodyWindow {
+    /// The first call has the body's length, or the maximum if that is unknown. Later calls notice that memory is roomy again.
+    pub(super) fn grow_if_roomy(&mut self, connection: &ReceiveWindow, quic: &quinn::Connection, length: u64) {
+        let bytes = match self {
+            BodyWindow::Unneeded if length >= LARGE_UPLOAD_BYTES => length.min(connection.stream_bytes().into()) as u32,
+            BodyWindow::Shared { bytes, .. } => *bytes,
+            BodyWindow::Unneeded | BodyWindow::Own { .. } => return,
+        };
+
+        if has_room_for(bytes as usize) {
+            *self = connection.grow(quic, bytes, Charge::new(bytes as usize));
+        } else if matches!(self, BodyWindow::Unneeded) {
+            *self = BodyWindow::Shared { bytes, timer: Box::pin(sleep(WAITS_AFTER)), wants_more: false };
+        }
     }
 
-    pub(super) fn shrink(&self, quic: &quinn::Connection, _: BodyWindow) {
-        self.bytes.update(|bytes| bytes - self.stream_bytes());
-        quic.set_receive_window(self.bytes.get().into());
+    /// `is_pending` if the reader now waits for the client.
+    pub(super) fn record_read(&mut self, is_pending: bool) {
+        if let BodyWindow::Shared { timer, wants_more, .. } = self {
+            *wants_more = is_pending;
+            timer.as_mut().reset(Instant::now() + WAITS_AFTER);
+        }
     }
 
-    /// What the client may send of a body without a [`BodyWindow`] before it is read.
-    pub(super) fn uncharged_bytes(&self) -> u32 {
-        if self.has_grown.get() { self.stream_bytes() } else { RECEIVE_WINDOW_BYTES }
+    /// Call it whenever the request waits for anything while its body is incomplete.
+    pub(super) fn grow_if_waiting(
+        &mut self,
+        context: &mut Context<'_>,
+        connection: &ReceiveWindow,
+        quic: &quinn::Connection,
+    ) {
+        while let BodyWindow::Shared { bytes, timer, wants_more: false } = self
+            && timer.as_mut().poll(context).is_ready()
+        {
+            match Charge::within_budget(*bytes as usize) {
+                Some(charge) => *self = connection.grow(quic, *bytes, charge),
+                None => timer.as_mut().reset(Instant::now() + WAITS_AFTER),
+            }
+        }
+    }
+
+    /// What the client may send before the body is read, as far as that is not charged yet.
+    pub(super) fn uncharged_bytes(&self, connection: &ReceiveWindow) -> u32 {
+        match self {
+            BodyWindow::Own { .. } => 0,
+            _ if !connection.has_grown.get() => RECEIVE_WINDOW_BYTES,
+            BodyWindow::Shared { bytes, .. } => *bytes,
+            BodyWindow::Unneeded => connection.stream_bytes(),
+        }
+    }
+
+    pub(super) fn release(&mut self, connection: &ReceiveWindow, quic: &quinn::Connection) {
+        if let BodyWindow::Own { bytes, .. } = std::mem::replace(self, BodyWindow::Unneeded) {
+            connection.bytes.update(|total| total - bytes);
+            quic.set_receive_window(connection.bytes.get().into());
+        }
     }
 }

@@ -69,7 +69,7 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
     let mut _reservation = None;
     if hold::applies(&stream, &request) {
         match hold::wait(&mut stream).await {
-            Ok(reservation) => _reservation = reservation,
+            Ok(reservation) => _reservation = Some(reservation),
             Err(SendError::Failed(failure)) => checked = checked.and(Err(failure)),
             Err(_) => return,
         }

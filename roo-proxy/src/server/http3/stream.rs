@@ -16,7 +16,7 @@ use super::error::{Error, INTERNAL_ERROR, MESSAGE_ERROR, NO_ERROR, REQUEST_CANCE
 use super::frame::{self, DATA, HEADERS, Reader, UNEXPECTED};
 use super::outflow::Outflow;
 use super::qpack::{self, Section};
-use super::receive_window::{BodyWindow, LARGE_UPLOAD_BYTES};
+use super::receive_window::BodyWindow;
 use super::request;
 use crate::codec::Fields;
 use crate::forward::each_header;
@@ -71,8 +71,7 @@ pub(super) struct Stream {
     next: Next,
     /// What `Content-Length` has announced and no DATA frame has covered yet.
     length_left: Option<u64>,
-    /// Set for a large body, if there was memory for it.
-    window: Option<BodyWindow>,
+    window: BodyWindow,
     outflow: Outflow,
     sending: Sending,
     stopped: Stopped,
@@ -86,7 +85,7 @@ impl Stream {
             reader: Reader::new(connection, receive),
             next: Next::Unknown,
             length_left: None,
-            window: None,
+            window: BodyWindow::Unneeded,
             sending: Sending::Open,
         }
     }
@@ -343,15 +342,16 @@ impl Drop for Stream {
     /// quinn would end an incomplete response as if it were complete.
     fn drop(&mut self) {
         self.abort(if self.sending == Sending::Delivered { NO_ERROR } else { REQUEST_CANCELLED });
-        if let Some(window) = self.window.take() {
-            self.connection().receive_window.shrink(&self.connection().quic, window);
-        }
+        let connection = &self.reader.connection;
+        self.window.release(&connection.receive_window, &connection.quic);
     }
 }
 
 impl RequestStream for Stream {
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
-        self.poll_body(context).map_err(|error| self.fail_body(error))
+        let polled = self.poll_body(context);
+        self.window.record_read(polled.is_pending());
+        polled.map_err(|error| self.fail_body(error))
     }
 
     fn poll_trailers(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<HeaderMap>, StreamError>> {
@@ -368,17 +368,21 @@ impl RequestStream for Stream {
     }
 
     fn unread_bytes(&mut self) -> usize {
-        if self.window.is_some() { 0 } else { self.connection().receive_window.uncharged_bytes() as usize }
+        self.window.uncharged_bytes(&self.connection().receive_window) as usize
     }
 
     fn note_upload(&mut self, bytes: u64) {
-        if bytes >= LARGE_UPLOAD_BYTES && self.window.is_none() {
-            self.window = self.connection().receive_window.grow(&self.connection().quic);
-        }
+        let connection = &self.reader.connection;
+        self.window.grow_if_roomy(&connection.receive_window, &connection.quic, bytes);
     }
 
-    /// QUIC holds unread data within the flow control window, however small its frames are.
-    fn gather(&mut self, _: &mut Context<'_>) {}
+    /// QUIC holds unread data within the flow control window, so only that window needs care.
+    fn gather(&mut self, context: &mut Context<'_>) {
+        if !self.is_end() {
+            let connection = &self.reader.connection;
+            self.window.grow_if_waiting(context, &connection.receive_window, &connection.quic);
+        }
+    }
 
     fn send_interim(&mut self, head: Head<'_>) {
         if self.outflow.queue.len() < INTERIM_BYTES_MAX {

@@ -2,6 +2,9 @@
 //!
 //! A browser requests 30 images at once, and a slow link takes them one after the other. Each response that waits for its
 //! turn holds an upstream socket and buffers. A request that was not forwarded yet holds neither.
+//!
+//! A request that only waits for its application, such as an API call, holds no response bytes, and so holds back no other
+//! request. The exception is a full budget, which has no room for the responses to all requests of a page.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -20,13 +23,13 @@ use crate::worker::client::boxed;
 /// A request is held while so many responses are ahead of it. With a full budget, one response is enough.
 const AHEAD_MAX: usize = 3;
 
-/// Reserved for each further request while memory is roomy, so that a crowd makes memory short before its responses arrive.
+/// Reserved for each further request, so that a crowd fills the budget before its responses overflow it.
 const RESPONSE_BYTES: usize = 64 * 1024;
 
 /// About what a held request takes: its task, its headers, and the state of its stream.
 const HELD_BYTES: usize = 4 * 1024;
 
-/// A response that takes longer, such as that to a long poll, holds back no request.
+/// A response that takes longer, such as that to a long poll, holds back no request even with a full budget.
 const EXPECTED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Whether the request has to pass [`wait`]. A request with a body is not held, because its client sends the body anyway.
@@ -47,11 +50,11 @@ fn ahead_max() -> usize {
 ///
 /// If the client has cancelled the request, or there is no memory even to hold it.
 #[inline(always)]
-pub(crate) async fn wait(stream: &mut impl RequestStream) -> Result<Option<Reservation>, SendError> {
-    match Memory::current() {
-        Memory::Roomy => Ok(Some(Reservation::new(RESPONSE_BYTES))),
-        Memory::Short => boxed(|| until_turn_is_near(stream)).await.map(|()| None),
+pub(crate) async fn wait(stream: &mut impl RequestStream) -> Result<Reservation, SendError> {
+    if Memory::current() == Memory::Short {
+        boxed(|| until_turn_is_near(stream)).await?;
     }
+    Ok(Reservation::new(RESPONSE_BYTES))
 }
 
 async fn until_turn_is_near(stream: &mut impl RequestStream) -> Result<(), SendError> {
@@ -69,6 +72,7 @@ async fn until_turn_is_near(stream: &mut impl RequestStream) -> Result<(), SendE
             return Poll::Ready(Ok(()));
         }
         if charge.is_none() && budget::is_exceeded() {
+            budget::count_lost_transfer();
             return Poll::Ready(Err(NO_MEMORY.into()));
         }
         charge.get_or_insert_with(|| Charge::new(HELD_BYTES));
@@ -84,7 +88,8 @@ async fn until_turn_is_near(stream: &mut impl RequestStream) -> Result<(), SendE
 fn poll_near(context: &mut Context<'_>, writer: &Writer, mut timer: Pin<&mut Sleep>, is_first: &mut bool) -> Poll<()> {
     loop {
         let ahead = ready!(writer.poll_first_held(context));
-        if ahead < ahead_max() || Memory::current() == Memory::Roomy {
+        let count = if budget::is_full() { ahead.waiting + ahead.expected } else { ahead.waiting };
+        if count < ahead_max() || Memory::current() == Memory::Roomy {
             return Poll::Ready(());
         }
 

@@ -70,6 +70,14 @@ struct Wait {
     is_small: bool,
 }
 
+/// The responses that come before the response to a held request.
+pub(super) struct ResponsesAhead {
+    /// They have bytes, and wait for their turn.
+    pub(super) waiting: usize,
+    /// Their requests are being served.
+    pub(super) expected: usize,
+}
+
 /// A stream that waits for a turn.
 #[derive(Clone, Copy)]
 struct Candidate {
@@ -140,14 +148,16 @@ impl Scheduler {
         held.min_by_key(|stream| (stream.signals.priority().urgency, stream.id)).map(|stream| stream.id)
     }
 
-    /// How many responses are expected, or would write before the response to this held request.
-    pub(super) fn responses_ahead(&self, id: StreamId) -> usize {
+    pub(super) fn responses_ahead(&self, id: StreamId) -> ResponsesAhead {
         let urgency = self.urgency(id, 0);
         let writes_first = |stream: &Stream| {
             stream.signals.priority().urgency <= urgency
                 && stream.wait.is_some_and(|wait| wait.sent_bytes < HOLDING_BYTES_MAX)
         };
-        self.streams.iter().filter(|stream| stream.stage == Stage::Expected || writes_first(stream)).count()
+        ResponsesAhead {
+            waiting: self.streams.iter().filter(|stream| writes_first(stream)).count(),
+            expected: self.streams.iter().filter(|stream| stream.stage == Stage::Expected).count(),
+        }
     }
 
     /// The responses that are expected now no longer count as ahead, until they wait for a turn.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::priority::{Priority, Signal, is_background};
-use super::scheduler::{Scheduler, StreamId};
+use super::scheduler::{ResponsesAhead, Scheduler, StreamId};
 use crate::codec::{Fields, Kind};
 use crate::map::Map;
 use crate::worker::client::Client;
@@ -166,9 +166,9 @@ impl Writer {
         if state.is_shared { 0 } else { state.scheduler.open_streams().saturating_sub(1) }
     }
 
-    /// Holds the request. Ready if no other held request comes first, with the number of responses that are ahead.
+    /// Holds the request. Ready if no other held request comes first, with the responses that are ahead.
     /// The task is woken when the request becomes the first, and when a stream closes while it is.
-    pub(super) fn poll_first_held(&self, context: &Context<'_>) -> Poll<usize> {
+    pub(super) fn poll_first_held(&self, context: &Context<'_>) -> Poll<ResponsesAhead> {
         let mut state = self.state.borrow_mut();
         state.scheduler.set_held(self.id, true);
         state.held.insert(self.id, context.waker().clone());

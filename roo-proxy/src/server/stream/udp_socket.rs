@@ -33,9 +33,9 @@ impl PortSocket {
         let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES);
         match address.ip() {
             ip if !ip.is_unspecified() => {}
-            IpAddr::V4(_) => setsockopt(socket.as_raw_fd(), sockopt::Ipv4PacketInfo, &true)?,
+            IpAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?,
             // This covers the IPv4 clients of the socket too.
-            IpAddr::V6(_) => setsockopt(socket.as_raw_fd(), sockopt::Ipv6RecvPacketInfo, &true)?,
+            IpAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?,
         }
         UdpSocket::from_std(socket.into()).map(PortSocket)
     }
@@ -47,10 +47,11 @@ impl PortSocket {
     /// The length and the flow of the next datagram.
     pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, Flow)> {
         self.0.try_io(Interest::READABLE, || {
-            let (mut parts, mut control) = ([IoSliceMut::new(buffer)], Vec::with_capacity(CONTROL_BYTES));
+            let mut parts = [IoSliceMut::new(buffer)];
+            let mut control = vec![0; CONTROL_BYTES];
             let message = recvmsg(self.0.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty())?;
             let client = message.address.as_ref().and_then(socket_address).ok_or(io::ErrorKind::InvalidData)?;
-            Ok((message.bytes, Flow { client, local: message.cmsgs().find_map(destination) }))
+            Ok((message.bytes, Flow { client, local: message.cmsgs()?.find_map(destination) }))
         })
     }
 

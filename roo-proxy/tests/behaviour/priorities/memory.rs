@@ -4,10 +4,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roo_proxy::Config;
+use serde_json::json;
+use tokio::time::timeout;
 
 use super::visitor::Visitor;
 use super::{KB, Site, VERSIONS};
-use crate::bench::until;
+use crate::bench::{SOON, until};
+use crate::http3::{self, client as h3};
+
+const UPLOAD_WINDOW: usize = 4 << 20;
 
 async fn site_with_budget(bytes: usize) -> Site {
     let site = Site::start(Config::default()).await;
@@ -20,13 +25,13 @@ async fn site_with_budget(bytes: usize) -> Site {
 #[tokio::test]
 async fn all_visitors_get_all_images_of_pages_that_exceed_the_budget() {
     for version in VERSIONS {
-        let site = site_with_budget(4_000 * KB).await;
+        let site = site_with_budget(10_000 * KB).await;
 
-        join_all((0..5).map(async |_| {
+        join_all((0..8).map(async |_| {
             let mut visitor = Visitor::with_pause(&site.bench, version, Duration::from_millis(10)).await;
-            for image in visitor.get_many(30, "/80", "i").await {
+            for image in visitor.get_many(60, "/25", "i").await {
                 visitor.finish(image).await;
-                assert_eq!(visitor.received(image), 80 * KB, "{version:?}");
+                assert_eq!(visitor.received(image), 25 * KB, "{version:?}");
             }
         }))
         .await;
@@ -34,9 +39,9 @@ async fn all_visitors_get_all_images_of_pages_that_exceed_the_budget() {
 }
 
 #[tokio::test]
-async fn a_request_is_forwarded_only_when_its_turn_is_near() {
+async fn with_a_full_budget_a_request_is_forwarded_only_when_its_turn_is_near() {
     for version in VERSIONS {
-        let site = site_with_budget(2_000 * KB).await;
+        let (site, _client, _uploads) = site_with_uploads(4, 4 * UPLOAD_WINDOW + 2_000 * KB).await;
         let mut visitor = Visitor::with_pause(&site.bench, version, Duration::from_millis(20)).await;
 
         let images = visitor.get_many(100, "/80", "u=5, i").await;
@@ -49,19 +54,77 @@ async fn a_request_is_forwarded_only_when_its_turn_is_near() {
     }
 }
 
+/// A site on which each of `count` open HTTP/3 uploads takes [`UPLOAD_WINDOW`] of the budget.
+async fn site_with_uploads(count: usize, budget: usize) -> (Site, h3::Client, Vec<h3::Stream>) {
+    let site = site_with_budget(usize::MAX).await;
+    let control = &site.bench.control;
+    let client = http3::connect(&site.bench, "shop.test").await.unwrap();
+    let mut uploads = Vec::new();
+    for _ in 0..count {
+        uploads.push(client.open(&h3::request("POST", "shop.test", "/poll/0", &[])).await);
+    }
+    until("the windows are charged", || control.stalled_bytes() >= count * UPLOAD_WINDOW).await;
+
+    control.set_memory_budget(budget);
+    (site, client, uploads)
+}
+
 #[tokio::test]
-async fn held_requests_are_charged_and_refused_beyond_the_budget() {
-    const BUDGET: usize = 250 * KB;
+async fn requests_that_wait_for_their_application_run_together_while_memory_is_short() {
+    const CALLS: usize = 30;
 
     for version in VERSIONS {
-        let site = site_with_budget(BUDGET).await;
+        let (site, _client, _uploads) = site_with_uploads(1, 2 * UPLOAD_WINDOW - 2).await;
+        let control = &site.bench.control;
+        let mut visitor = Visitor::connect(&site.bench, version).await;
+        let before = control.stalled_bytes();
+
+        visitor.get_many(CALLS, "/poll/0", "u=1, i").await;
+
+        until("all calls are forwarded", || {
+            assert_eq!(control.stalled_bytes(), before, "{version:?}: a held request is charged");
+            site.upstream.connections() >= CALLS
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn held_requests_are_charged_and_refused_beyond_the_budget() {
+    const ROOM: usize = 250 * KB;
+
+    for version in VERSIONS {
+        let (site, _client, _uploads) = site_with_uploads(1, UPLOAD_WINDOW + ROOM).await;
         let mut visitor = Visitor::connect(&site.bench, version).await;
 
         // The upstream never responds, so only a refusal has a body.
         visitor.get_many(120, "/poll/0", "").await;
         visitor.read(1).await;
 
-        assert!(site.bench.control.stalled_bytes() > BUDGET / 2, "{version:?}");
+        assert!(site.bench.control.stalled_bytes() > UPLOAD_WINDOW + ROOM / 2, "{version:?}");
+        assert!(site.bench.control.memory_shortages() > 0, "{version:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_waiting_http3_upload_blocks_no_request_while_memory_is_short() {
+    let body = vec![0; 900 * KB];
+    let length = body.len().to_string();
+
+    for headers in [&[("content-length", length.as_str())][..], &[]] {
+        let (site, _client, _uploads) = site_with_uploads(1, 2 * UPLOAD_WINDOW - 2).await;
+        let silent_auth = json!({"forward": {"url": format!("{}/poll/0", site.upstream.url()), "timeout": "1m"}});
+        site.bench.only_routes(&[
+            ("shop.test:https", site.upstream.url()),
+            ("shop.test:https/upload", json!({"to": site.upstream.url(), "auth": silent_auth}).to_string()),
+        ]);
+        let client = http3::connect(&site.bench, "shop.test").await.unwrap();
+
+        let mut upload = client.open(&h3::request("POST", "shop.test", "/upload", headers)).await;
+        assert!(timeout(SOON, upload.write(&h3::frame(h3::DATA, &body))).await.unwrap());
+
+        assert_eq!(client.get("shop.test", "/1").await.status, 200);
+        assert!(site.bench.control.stalled_bytes() >= UPLOAD_WINDOW + body.len());
     }
 }
 

@@ -171,6 +171,8 @@ const LARGE_TRANSFERS: [&str; 3] = [
 #[tokio::test]
 async fn large_transfers_wait_for_memory_while_small_ones_are_served() {
     let node = Full::start(NEVER_STOPPED).await;
+    // The budget stays full, and has room for what the waiting transfers hold.
+    node.bench.control.set_memory_budget((4 << 20) + (580 << 10));
     let mut waiting = join_all(LARGE_TRANSFERS.map(|head| node.request(head))).await;
 
     for head in [
@@ -235,6 +237,7 @@ async fn a_large_transfer_that_finds_no_memory_gets_503() {
         assert_eq!((status(&response), field(&response, "retry-after")), (503, Some("1")), "{response}");
         assert_eq!(field(&response, "roo-error"), Some("buffer-full"));
     }
+    assert_eq!(node.bench.control.memory_shortages(), 3);
 
     // The upload that fills the budget has not stopped by its client's fault, and is not closed.
     assert_eq!(node.upload.end().response().await.0, 200);
@@ -253,13 +256,19 @@ fn unread_bytes(port: u16) -> Vec<usize> {
 
 #[tokio::test]
 async fn upstream_sockets_are_charged_and_stay_small_while_memory_is_short() {
+    const WINDOWS: usize = 32 << 20;
+
     let upstream = endless("HTTP/1.1 200 OK\r\nContent-Type: video/mp4\r\n\r\n").await;
     let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
-    bench.control.set_memory_budget(16 << 20);
+    let silent = Upstream::listen(async |_socket| std::future::pending().await).await;
+    bench.only_routes(&[("shop.test:https", silent.url()), ("shop.test:http", upstream.url())]);
+    let uploads = join_all((0..8).map(|_| Call::open(&bench, 3, "POST", &[]))).await;
+    until("the uploads' windows are charged", || bench.control.stalled_bytes() >= WINDOWS).await;
+    bench.control.set_memory_budget(2 * WINDOWS - 2);
     bench.control.set_stopped_after(NEVER_STOPPED);
 
     let mut viewers = Vec::new();
-    for _ in 0..60 {
+    for _ in 0..30 {
         let mut viewer = Raw::connect(bench.http).await;
         viewer.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
         viewer.0.readable().await.unwrap();
@@ -268,11 +277,12 @@ async fn upstream_sockets_are_charged_and_stay_small_while_memory_is_short() {
 
     until("most sockets hold little, and the charge covers all", || {
         let unread = unread_bytes(upstream.address.port());
-        let small = unread.iter().filter(|bytes| (1..=64 << 10).contains(*bytes)).count();
-        small >= 20 && unread.iter().sum::<usize>() <= bench.control.stalled_bytes()
+        // The smallest buffer has four segments, which take 64 KiB each on loopback.
+        let small = unread.iter().filter(|bytes| (1..=256 << 10).contains(*bytes)).count();
+        small >= 20 && WINDOWS + unread.iter().sum::<usize>() <= bench.control.stalled_bytes()
     })
     .await;
-    assert_eq!(bench.control.stats().requests, viewers.len());
+    assert_eq!(bench.control.stats().requests, uploads.len() + viewers.len());
 }
 
 #[tokio::test]

@@ -1,40 +1,74 @@
-//! Gives the proxy its memory budget, and disk space for buffered bodies that leaves the store's reserve free. Reports uploads
-//! that found no space.
+//! Gives the proxy its memory budget, and disk space for buffered bodies that leaves the store's reserve free. Reports transfers
+//! that found no space or no memory.
 
 use std::time::{Duration, Instant};
 
+use roo_kv::Store;
+
 use crate::context::Context;
-use crate::context::problems::Problem;
+use crate::context::problems::{Problem, Problems};
 use crate::store::disk_reserve;
 
 /// The reserve grows with the store.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
 
-const CHECK: &str = "buffers";
-const MESSAGE: &str = "has lacked space to buffer uploads in the last 10 minutes, and has streamed or refused them";
-const FIX: &str =
-    "free disk space in the data directory, or raise --buffer-bytes; it also takes one file per 8 --connections";
 const SHORTAGE_TTL: Duration = Duration::from_mins(10);
+
+const NO_SPACE: Shortage = Shortage::new(
+    "buffers",
+    "has lacked space to buffer uploads in the last 10 minutes, and has streamed or refused them",
+    "free disk space in the data directory, or raise --buffer-bytes; it also takes one file per 8 --connections",
+);
+const NO_MEMORY: Shortage = Shortage::new(
+    "memory",
+    "has refused or closed transfers for lack of memory in the last 10 minutes",
+    "give the node more memory and restart it, or raise --memory-budget if you have set it",
+);
+
+/// A problem that lasts for [`SHORTAGE_TTL`] after one of the proxy's counters has grown.
+struct Shortage {
+    check: &'static str,
+    message: &'static str,
+    fix: &'static str,
+    count: u64,
+    last_seen: Option<Instant>,
+}
+
+impl Shortage {
+    const fn new(check: &'static str, message: &'static str, fix: &'static str) -> Self {
+        Self { check, message, fix, count: 0, last_seen: None }
+    }
+
+    fn update(&mut self, count: u64, problems: &Problems, store: &Store) {
+        let node = || store.status().node_id.to_string();
+        if count > self.count {
+            self.count = count;
+            self.last_seen = Some(Instant::now());
+
+            let problem = Problem { message: self.message.to_owned(), fix: self.fix, ..Problem::default() };
+            if problems.set(self.check, &node(), problem).is_none() {
+                tracing::warn!("this node {}; {}", self.message, self.fix);
+            }
+        } else if self.last_seen.take_if(|at| at.elapsed() >= SHORTAGE_TTL).is_some() {
+            problems.clear(self.check, &node());
+        }
+    }
+}
 
 pub(super) fn start(context: &mut Context<'_>) {
     context.control.set_memory_budget(context.config.memory_budget);
 
     let (control, store, shutdown) = (context.control.clone(), context.store.clone(), context.shutdown.clone());
     let (directory, bytes_max) = (context.config.data_dir.clone(), context.config.buffer_bytes);
-    let (problems, mut shortages, mut last_shortage) = (context.problems.clone(), 0, None);
+    let problems = context.problems.clone();
+    let mut no_space = NO_SPACE;
+    let mut no_memory = NO_MEMORY;
     let mut update = move || {
         control.set_buffer_directory(directory.clone(), bytes_max, disk_reserve(store.state_bytes()));
-        let node = || store.status().node_id.to_string();
-        if control.buffer_shortages() > shortages {
-            (shortages, last_shortage) = (control.buffer_shortages(), Some(Instant::now()));
-            let problem = Problem { message: MESSAGE.to_owned(), fix: FIX, ..Problem::default() };
-            if problems.set(CHECK, &node(), problem).is_none() {
-                tracing::warn!("this node {MESSAGE}; {FIX}");
-            }
-        } else if last_shortage.take_if(|at| at.elapsed() >= SHORTAGE_TTL).is_some() {
-            problems.clear(CHECK, &node());
-        }
+        no_space.update(control.buffer_shortages(), &problems, &store);
+        no_memory.update(control.memory_shortages(), &problems, &store);
     };
+
     update();
     context.tasks.spawn(async move {
         while shutdown.run_until_cancelled(crate::task::tick(UPDATE_INTERVAL)).await.is_some() {

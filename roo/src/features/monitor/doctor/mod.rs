@@ -38,7 +38,7 @@ const TOPIC: &str = "doctor/1";
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// All checks in the order of the output, each with its summary if it passes.
-const CHECKS: [(&str, &str); 28] = [
+const CHECKS: [(&str, &str); 29] = [
     ("quorum", "the cluster has a leader"),
     ("node", "all nodes answer"),
     ("peers", "every node reaches every other node"),
@@ -47,6 +47,7 @@ const CHECKS: [(&str, &str); 28] = [
     ("voters", "the number of voters is odd"),
     ("disk", "all nodes have enough free space, no disk is slow, and no data was set aside or deleted"),
     ("buffers", "no upload has lacked buffer space in the last 10 minutes"),
+    ("memory", "no transfer was refused or closed for lack of memory in the last 10 minutes"),
     ("store", "the store is below its quota"),
     ("backup", "no node with --backup-dir is late or writes into its container"),
     ("descriptors", "the open file limits allow --connections"),
