@@ -1,6 +1,7 @@
 //! Passing a request on to an upstream and its response back.
 
 pub(crate) mod buffer;
+mod check_client;
 pub(crate) mod connect;
 pub(crate) mod domains;
 pub(crate) mod edits;

@@ -2,6 +2,8 @@
 
 use crate::codec::{Fields, Response};
 
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+
 /// Whether the `Content-Type` starts with one of `prefixes`.
 pub(crate) fn has_type(fields: &Fields<'_>, prefixes: &[&str]) -> bool {
     let Some(field) = fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"content-type")) else {
@@ -14,7 +16,11 @@ pub(crate) fn has_type(fields: &Fields<'_>, prefixes: &[&str]) -> bool {
 
 /// Whether the body is a stream of messages: gRPC, gRPC-Web, Connect or server-sent events.
 pub(crate) fn is_stream(fields: &Fields<'_>) -> bool {
-    has_type(fields, &["application/grpc", "application/connect+", "text/event-stream"])
+    has_type(fields, &["application/grpc", "application/connect+", EVENT_STREAM])
+}
+
+pub(crate) fn is_event_stream(fields: &Fields<'_>) -> bool {
+    has_type(fields, &[EVENT_STREAM])
 }
 
 /// Whether a response is for a player, which may skip most of it, or wants the newest frame.

@@ -78,7 +78,20 @@ async fn only_a_route_with_a_failure_is_checked_and_without_a_visitors_headers()
         assert_eq!(check.headers()["host"], "shop.test");
         let mut names = Vec::from_iter(check.headers().keys().map(|name| name.as_str()));
         names.sort_unstable();
-        assert_eq!(names, ["connection", "host", "user-agent", "x-forwarded-proto"]);
+        assert_eq!(
+            names,
+            [
+                "connection",
+                "host",
+                "user-agent",
+                "x-forwarded-for",
+                "x-forwarded-host",
+                "x-forwarded-port",
+                "x-forwarded-proto",
+                "x-origin-host",
+                "x-real-ip"
+            ]
+        );
     }
     assert_eq!((counts(&bench, "healthy.test"), counts(&bench, "shop.test")), ((2, 0), (1, 1)));
 }
@@ -94,7 +107,7 @@ async fn a_check_has_the_header_edits_of_its_route() {
         "X-Origin": "{scheme}://{host}{path}",
         "X-Session": "{header.Cookie}",
     });
-    let edits = json!({"set": set, "add": {"X-Tenant": "blue"}, "remove": ["X-Forwarded-Proto"]});
+    let edits = json!({"set": set, "add": {"X-Tenant": "blue"}, "remove": ["X-Forwarded-Proto", "X-Origin-Host"]});
     bench.routes(&[("shop.test:http", json!({"to": upstream.url(), "headers": {"request": edits}}).to_string())]);
 
     assert_eq!(visit(&bench, "shop.test", "/503").await, 503);
@@ -108,7 +121,11 @@ async fn a_check_has_the_header_edits_of_its_route() {
         r#"connection: "close""#,
         r#"host: "shop.test.internal""#,
         r#"user-agent: "roo-route-check""#,
+        r#"x-forwarded-for: "127.0.0.1""#,
+        r#"x-forwarded-host: "shop.test""#,
+        r#"x-forwarded-port: "80""#,
         r#"x-origin: "http://shop.test/""#,
+        r#"x-real-ip: "127.0.0.1""#,
         r#"x-session: """#,
         r#"x-tenant: "blue""#,
     ];
@@ -246,6 +263,49 @@ async fn a_check_passes_with_501_and_stops_reading_an_endless_page() {
     }
     let recoveries = || bench.control.route_evidence().iter().filter(|(_, it)| it.success_age.is_some()).count();
     until("both checks have passed", || recoveries() == 2 && closed.load(SeqCst) == 1).await;
+}
+
+#[tokio::test]
+async fn a_stream_reset_is_an_answer_to_a_check() {
+    let bench = start();
+    let grpc = Upstream::streams(10, |_, mut respond| async move { respond.send_reset(h2::Reason::INTERNAL_ERROR) });
+    let grpc = grpc.await;
+    bench.routes(&[("grpc.test:http", grpc.h2c())]);
+
+    bench.control.check_for_recovery(&"grpc.test:http".parse().unwrap(), false);
+
+    until("the check has passed", || report(&bench, "grpc.test").has_root_worked).await;
+}
+
+#[tokio::test]
+async fn an_event_stream_that_breaks_off_fails_no_request_and_no_check() {
+    let bench = start();
+    let http1 = Upstream::says(&[
+        "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n:\n\n\r\n",
+    ]);
+    let http1 = http1.await;
+    let http2 = Upstream::streams(10, |_, mut respond| async move {
+        let head = Response::builder().header("content-type", "text/event-stream").body(()).unwrap();
+        let mut body = respond.send_response(head, false).unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        body.send_reset(h2::Reason::INTERNAL_ERROR);
+    });
+    let http2 = http2.await;
+    bench.routes(&[
+        ("http1.test:http", http1.url()),
+        ("http2.test:http", http2.h2c()),
+        ("cached.test:http", json!({"to": http1.url(), "cache": {"ttl": "1h"}}).to_string()),
+    ]);
+
+    for host in ["http1.test", "http2.test", "cached.test"] {
+        let mut visitor = Raw::connect(bench.http).await;
+        visitor.send(&format!("GET /events HTTP/1.1\r\nHost: {host}\r\n\r\n")).await;
+        until("the request has ended", || counts(&bench, host) != (0, 0)).await;
+        assert_eq!(counts(&bench, host), (1, 0), "{host}");
+
+        bench.control.check_for_recovery(&format!("{host}:http").parse().unwrap(), false);
+        until("the check has passed", || report(&bench, host).has_root_worked).await;
+    }
 }
 
 #[tokio::test]

@@ -59,6 +59,7 @@ pub(super) struct Relay {
 pub(super) struct BodyKind {
     framing: Framing,
     is_stream: bool,
+    is_event_stream: bool,
     is_media: bool,
     may_buffer: bool,
 }
@@ -68,7 +69,8 @@ impl BodyKind {
     pub(super) fn of(response: &Response<'_>, framing: Framing) -> BodyKind {
         let is_stream = streaming::is_stream(&response.fields);
         let may_buffer = !is_stream && !streaming::forbids_buffering(&response.fields);
-        BodyKind { framing, is_stream, is_media: streaming::is_media(response), may_buffer }
+        let is_event_stream = is_stream && streaming::is_event_stream(&response.fields);
+        BodyKind { framing, is_stream, is_event_stream, is_media: streaming::is_media(response), may_buffer }
     }
 }
 
@@ -226,6 +228,8 @@ impl Relay {
     /// What the upstream did wrong after the response head, if anything.
     fn upstream_failure(&mut self, sent: &Result<(), Abort>) -> Option<Cause> {
         match sent {
+            // Many applications cut their event streams after a while, and browsers then reconnect.
+            Err(Abort::Truncated(_)) if self.kind.is_event_stream => None,
             Err(Abort::Truncated(_)) => Some(TRUNCATED),
             Err(Abort::Timeout)
                 if !self.waits_for_client() && !self.kind.is_stream && self.upstream.spool.is_none() =>

@@ -2,8 +2,11 @@
 //!
 //! - A failed request, or a visitor who leaves without a response, makes the route *suspect*. That causes one *check*: `GET /`.
 //! - Checks go on while they fail. Two failed checks in a row make the route `failing`.
-//! - A passing check ends that, and so does a visitor's successful `GET /`. This *recovery* forgets the requests so far.
-//! - If `/` has never worked, any success after the last suspicion ends the failed checks too.
+//! - After a visitor has merely left, only a timeout fails a check: the `/` of a healthy API may well respond with 500.
+//! - A passing check ends that, and so does a visitor's successful `GET /`. This *recovery* forgets the requests so far,
+//!   unless a relapse follows.
+//! - If `/` has never worked, any success after the last suspicion ends the failed checks too. One more check then
+//!   tells whether that is a recovery.
 //! - Successes and failures are counted by minute, for their [`Share`].
 //!
 //! Requests write to atomics. They move those into the `History` only if its lock is free, so no request waits. Nothing here
@@ -12,6 +15,7 @@
 mod checks;
 mod deprecated;
 mod messages;
+mod minutes;
 mod outcome;
 mod report;
 mod share;
@@ -29,10 +33,10 @@ use self::checks::Checks;
 pub use self::checks::FailedChecks;
 #[allow(deprecated)]
 pub use self::deprecated::{LONG_WAIT, Visit};
+use self::minutes::Minutes;
 use self::outcome::AtomicOutcome;
 pub use self::outcome::{Outcome, Rejection, RequestFailure, RequestTimes};
 pub use self::report::{FailureSummary, Report, Summary};
-use self::share::Minutes;
 pub use self::share::{Minute, Share};
 
 /// A duration, or a time on the route's clock. The time 0 means never.
@@ -78,6 +82,10 @@ struct History {
     last_recovery: Millis,
     /// Whether the next passing check is a recovery, although this version of the route has no failed checks.
     awaits_recovery: bool,
+    /// Whether a request has failed since the last check began.
+    has_new_failure: bool,
+    /// Whether a failed request has caused the current checks, and not only a visitor who left.
+    follows_failure: bool,
     /// On any node.
     has_root_worked: bool,
     last_success_on_any_node: Millis,
@@ -91,6 +99,33 @@ impl History {
             self.minutes.forget_old(now);
         }
         self.minutes.has_failures()
+    }
+
+    fn add_failures(&mut self, count: u32, time: Millis) {
+        self.has_new_failure = true;
+        self.minutes.add_failures(count, time);
+        if self.minutes.can_relapse() && self.minutes.is_relapse(&self.minutes.to_ages(time), time) {
+            self.undo_recovery();
+        }
+    }
+
+    fn recover(&mut self, time: Millis) {
+        self.last_recovery = time;
+        self.minutes.set_aside_until(time);
+    }
+
+    fn undo_recovery(&mut self) {
+        self.last_recovery = 0;
+        self.minutes.undo_recovery();
+    }
+
+    fn add_failed_check(&mut self, failure: RequestFailure, began: Millis) {
+        if failure == RequestFailure::Timeout || self.follows_failure || self.has_new_failure {
+            self.checks.add_failure(failure, began);
+        } else {
+            self.checks.end_failures(Millis::MAX);
+            self.awaits_recovery = false;
+        }
     }
 }
 
@@ -138,8 +173,9 @@ impl Evidence {
         self.instances_changed.store(now, Relaxed);
         self.is_suspect.store(false, SeqCst);
         history.checks = Checks::default();
+        history.has_new_failure = false;
         if !self.has_auth_failed_last() {
-            history.minutes.clear();
+            history.minutes = Minutes::default();
         }
     }
 
@@ -194,20 +230,25 @@ impl Evidence {
 
     fn update(&self, history: &mut History) {
         let last_success = self.last_success.load(Relaxed);
-        history.minutes.add_successes(self.new_successes.swap(0, Relaxed), last_success);
-        history.minutes.add_failures(self.new_failures.swap(0, Relaxed), self.last_failure.load(Relaxed));
+        if let count @ 1.. = self.new_successes.swap(0, Relaxed) {
+            history.minutes.add_successes(count, last_success);
+        }
+        if let count @ 1.. = self.new_failures.swap(0, Relaxed) {
+            history.add_failures(count, self.last_failure.load(Relaxed));
+        }
         history.last_success_on_any_node = history.last_success_on_any_node.max(last_success);
 
         let last_root_success = self.last_root_success.load(Relaxed);
         history.has_root_worked |= last_root_success != 0;
         if history.checks.end_failures(last_root_success) {
-            history.last_recovery = last_root_success;
-            history.minutes.clear();
+            history.recover(last_root_success);
             history.checks.restart_pauses();
         }
 
-        if !history.has_root_worked && history.last_success_on_any_node > self.last_suspicion.load(Relaxed) {
-            history.checks.end_failures(Millis::MAX);
+        let has_succeeded_last = history.last_success_on_any_node > self.last_suspicion.load(Relaxed);
+        if !history.has_root_worked && has_succeeded_last && history.checks.end_failures(Millis::MAX) {
+            history.awaits_recovery = true;
+            self.is_suspect.store(true, SeqCst);
         }
     }
 }
@@ -226,7 +267,11 @@ impl Evidence {
     }
 
     pub fn begin_check(&self) {
+        let mut history = self.history();
         self.is_suspect.store(false, SeqCst);
+
+        history.follows_failure &= history.checks.has_last_failed();
+        history.follows_failure |= std::mem::take(&mut history.has_new_failure);
     }
 
     /// Records the result of a check.
@@ -240,12 +285,12 @@ impl Evidence {
             Ok(()) => {
                 self.last_root_success.fetch_max(times.ended, Relaxed);
                 if std::mem::take(&mut history.awaits_recovery) {
-                    history.last_recovery = times.ended;
+                    history.recover(times.ended);
                 }
             }
             // A visitor has got `/` meanwhile.
             Err(_) if times.began < self.last_root_success.load(Relaxed) => {}
-            Err(failure) => history.checks.add_failure(failure, times.began),
+            Err(failure) => history.add_failed_check(failure, times.began),
         }
         self.update(&mut history);
         history.checks.pause_after(result.is_ok(), times.ended);
@@ -261,6 +306,7 @@ impl Evidence {
     pub fn await_recovery(&self, has_root_worked: bool) {
         let mut history = self.history();
         history.awaits_recovery = true;
+        history.has_new_failure = true;
         history.has_root_worked |= has_root_worked;
         self.is_suspect.store(true, SeqCst);
     }
@@ -312,14 +358,15 @@ impl Evidence {
         }
     }
 
-    /// Whether there is anything that [`Evidence::learn`] could end.
+    /// Whether there is anything that [`Evidence::learn`] could end or bring back.
     pub fn has_recent_failures(&self, now: Millis) -> bool {
         if self.history.get().is_none() {
             return false;
         }
 
         let mut history = self.history();
-        history.has_failures(now) || history.checks.has_last_failed()
+        history.minutes.expire_recovery(now);
+        history.has_failures(now) || history.minutes.can_relapse() || history.checks.has_last_failed()
     }
 
     /// Takes over what the `reports` of all nodes say against this node's failures. So those do not count again when another
@@ -327,8 +374,13 @@ impl Evidence {
     pub fn learn(&self, reports: &[Report], share: &Share, now: Millis) {
         let mut history = self.history();
 
-        let recovery_ages = reports.iter().filter_map(|report| report.recovery_age);
-        history.minutes.forget_before(now.saturating_sub(recovery_ages.fold(share.age_max, Millis::min)));
+        history.minutes.forget_before(now.saturating_sub(share.age_max));
+        if let Some(recovery_age) = reports.iter().filter_map(|report| report.recovery_age).min() {
+            history.minutes.set_aside_until(now.saturating_sub(recovery_age));
+        }
+        if history.minutes.is_relapse(reports.iter().flat_map(|report| &report.minutes), now) {
+            history.undo_recovery();
+        }
 
         history.has_root_worked |= reports.iter().any(|report| report.has_root_worked);
         if let Some(success_age) = reports.iter().filter_map(|report| report.success_age).min() {

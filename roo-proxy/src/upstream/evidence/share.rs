@@ -2,16 +2,19 @@
 //!
 //! *Recent* requests are those of the last five minutes. If those are fewer than 100, earlier minutes are added until there are
 //! 100, up to an hour.
+//!
+//! A *clean run* ends an outage sooner. It has successes in three different minutes since the last failure, and so many that
+//! eight of them would have failed at the outage's rate. For example, if half of the requests have failed, it needs 16 successes.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::Millis;
 
-const MINUTE: Millis = 60_000;
+pub(super) const MINUTE: Millis = 60_000;
 const RECENT_MINUTES_MIN: usize = 5;
-const RECENT_MINUTES_MAX: usize = 60;
+pub(super) const RECENT_MINUTES_MAX: usize = 60;
 const RECENT_REQUESTS_MIN: u64 = 100;
 
 const FAILED_PERCENT_MAX: u64 = 5;
@@ -19,7 +22,10 @@ const DEGRADED_FAILURES_MIN: u64 = 3;
 const FAILING_FAILURES_MIN: u64 = 5;
 const FAILING_MINUTES_MIN: usize = 3;
 
-/// The requests of one minute on one node.
+const CLEAN_MINUTES_MIN: usize = 3;
+const CLEAN_EXPECTED_FAILURES_MIN: u64 = 8;
+
+/// The requests of one minute on one node. The successes after the node's last failure have a `Minute` of their own.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Minute {
@@ -39,16 +45,22 @@ pub struct Share {
     pub failed_minutes: usize,
     /// Older requests are not recent.
     pub age_max: Millis,
+    /// Whether these are only the requests of a clean run.
+    pub(super) is_clean_run: bool,
 }
 
 impl Share {
     /// `minutes` may come from several nodes. Minutes begin at the full minutes of the clock that `now` is from.
     pub fn of<'a>(minutes: impl IntoIterator<Item = &'a Minute>, now: Millis) -> Share {
-        let rest_of_minute = MINUTE - 1 - now % MINUTE;
+        let minutes: Vec<Minute> = minutes.into_iter().copied().collect();
+        let share = Share::of_recent(&minutes, now);
+        share.clean_run(&minutes, now).unwrap_or(share)
+    }
+
+    fn of_recent(minutes: &[Minute], now: Millis) -> Share {
         let mut newest_first = [(0, 0); RECENT_MINUTES_MAX];
         for minute in minutes {
-            let index = minute.age.saturating_add(rest_of_minute) / MINUTE;
-            if let Some((successes, failures)) = newest_first.get_mut(index as usize) {
+            if let Some((successes, failures)) = newest_first.get_mut(minutes_ago(minute.age, now)) {
                 *successes += u64::from(minute.successes);
                 *failures += u64::from(minute.failures);
             }
@@ -67,6 +79,35 @@ impl Share {
         share
     }
 
+    /// The requests since the last failure, if this share shows an outage and those requests have ended it.
+    fn clean_run(&self, minutes: &[Minute], now: Millis) -> Option<Share> {
+        if !self.is_degraded() {
+            return None;
+        }
+
+        let failure_ages = minutes.iter().filter(|it| it.failures > 0 && it.age <= self.age_max).map(|it| it.age);
+        let last_failure_age = failure_ages.clone().min()?;
+        let first_minute = minutes_ago(failure_ages.max()?, now);
+
+        let mut outage_requests = 0;
+        let mut run_requests = 0;
+        let mut run_minutes = BTreeSet::new();
+        for minute in minutes {
+            if minute.age < last_failure_age {
+                run_requests += u64::from(minute.successes);
+                run_minutes.insert(minutes_ago(minute.age, now));
+            } else if minutes_ago(minute.age, now) <= first_minute {
+                outage_requests += u64::from(minute.successes) + u64::from(minute.failures);
+            }
+        }
+
+        let expected_failures = run_requests.saturating_mul(self.failures) / outage_requests;
+        if run_minutes.len() < CLEAN_MINUTES_MIN || expected_failures < CLEAN_EXPECTED_FAILURES_MIN {
+            return None;
+        }
+        Some(Share { requests: run_requests, age_max: last_failure_age - 1, is_clean_run: true, ..Share::default() })
+    }
+
     pub fn is_degraded(&self) -> bool {
         self.failures >= DEGRADED_FAILURES_MIN && self.failures * 100 > self.requests * FAILED_PERCENT_MAX
     }
@@ -76,72 +117,10 @@ impl Share {
     }
 }
 
-/// One node's counts, oldest first. Only minutes with requests take memory.
-#[derive(Default)]
-pub(super) struct Minutes(VecDeque<Counts>);
-
-struct Counts {
-    /// See [`Minute::age`].
-    time: Millis,
-    successes: u32,
-    failures: u32,
-}
-
-impl Minutes {
-    pub(super) fn add_successes(&mut self, count: u32, time: Millis) {
-        if let Some(counts) = self.counts_at(time, count) {
-            counts.successes = counts.successes.saturating_add(count);
-            if counts.failures == 0 {
-                counts.time = counts.time.max(time);
-            }
-        }
-    }
-
-    pub(super) fn add_failures(&mut self, count: u32, time: Millis) {
-        if let Some(counts) = self.counts_at(time, count) {
-            counts.failures = counts.failures.saturating_add(count);
-            counts.time = counts.time.max(time);
-        }
-    }
-
-    pub(super) fn forget_before(&mut self, time: Millis) {
-        while self.0.front().is_some_and(|counts| counts.time < time) {
-            self.0.pop_front();
-        }
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
-    }
-
-    /// Forgets the minutes that are not recent even by this node's requests alone.
-    pub(super) fn forget_old(&mut self, now: Millis) {
-        let share = Share::of(&self.to_ages(now), now);
-        // The node that adds up all counts begins its minutes at another second.
-        self.forget_before(now.saturating_sub(share.age_max + MINUTE));
-    }
-
-    pub(super) fn has_failures(&self) -> bool {
-        self.0.iter().any(|counts| counts.failures > 0)
-    }
-
-    pub(super) fn to_ages(&self, now: Millis) -> Vec<Minute> {
-        let to_minute =
-            |it: &Counts| Minute { age: now.saturating_sub(it.time), successes: it.successes, failures: it.failures };
-        self.0.iter().map(to_minute).collect()
-    }
-
-    /// `None` if there is nothing to `count`. A request that is counted late belongs to the newest minute.
-    fn counts_at(&mut self, time: Millis, count: u32) -> Option<&mut Counts> {
-        if count == 0 {
-            return None;
-        }
-        if self.0.back().is_none_or(|newest| newest.time / MINUTE < time / MINUTE) {
-            self.forget_old(time);
-            self.0.push_back(Counts { time, successes: 0, failures: 0 });
-        }
-        self.0.back_mut()
-    }
+/// Zero for the current minute.
+fn minutes_ago(age: Millis, now: Millis) -> usize {
+    let rest_of_minute = MINUTE - 1 - now % MINUTE;
+    (age.saturating_add(rest_of_minute) / MINUTE) as usize
 }
 
 #[cfg(test)]
@@ -159,6 +138,20 @@ mod tests {
         assert_eq!(share(&[(0, 500, 0), (4, 500, 0), (5, 500, 0)]).requests, 1000);
         assert_eq!(share(&[(0, 50, 0), (20, 49, 0), (30, 10, 0), (40, 10, 0)]).requests, 109);
         assert_eq!(share(&[(0, 1, 0), (59, 1, 0), (60, 1, 0)]).requests, 2);
+    }
+
+    #[test]
+    fn a_clean_run_needs_three_minutes_and_eight_expected_failures() {
+        // Half of the outage's requests fail. The successes before it do not lower that rate.
+        let outage = [(10, 2, 2), (11, 2, 2), (12, 2, 2), (13, 30, 0)];
+        for (run, failures) in [
+            (&[(0, 6, 0), (1, 5, 0), (2, 5, 0)][..], 0),
+            (&[(0, 5, 0), (1, 5, 0), (2, 5, 0)], 6),
+            (&[(0, 10, 0), (1, 10, 0), (1, 10, 0)], 6),
+            (&[(0, 10, 0), (1, 10, 0), (2, 10, 1)], 7),
+        ] {
+            assert_eq!(share(&[run, &outage].concat()).failures, failures, "{run:?}");
+        }
     }
 
     #[test]

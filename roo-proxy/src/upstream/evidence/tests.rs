@@ -111,3 +111,90 @@ fn a_node_forgets_failures_that_the_successes_of_another_node_have_outdated() {
     quiet.learn(&reports, &Share::of(reports.iter().flat_map(|report| &report.minutes), now), now);
     assert_eq!(share(&quiet, now).failures, 0);
 }
+
+fn exchange_reports(nodes: &[Evidence], now: Millis) {
+    let reports = Vec::from_iter(nodes.iter().map(|node| node.report(now)));
+    let share = Share::of(reports.iter().flat_map(|report| &report.minutes), now);
+    for node in nodes.iter().filter(|node| node.has_recent_failures(now)) {
+        node.learn(&reports, &share, now);
+    }
+}
+
+#[test]
+fn a_clean_run_on_any_node_makes_a_node_forget_an_outage() {
+    for repaired_node in [0, 1] {
+        let nodes = <[Evidence; 2]>::default();
+        for minute in 1..=5 {
+            visit(&nodes[0], Outcome::Failure(ERROR), "/api", minute * MINUTE);
+        }
+
+        for step in 1..=8 {
+            let now = 5 * MINUTE + step * 20 * SECOND;
+            assert!(share(&nodes[0], now).is_failing());
+            visit(&nodes[repaired_node], Outcome::Success, "/api", now);
+            exchange_reports(&nodes, now);
+        }
+
+        visit(&nodes[0], Outcome::Failure(ERROR), "/api", 8 * MINUTE);
+        assert_eq!(share(&nodes[0], 8 * MINUTE).failures, 1);
+    }
+}
+
+#[test]
+fn two_failures_within_a_minute_undo_a_recovery() {
+    for (seconds, failures) in [(&[20][..], 1), (&[20, 60], 3), (&[20, 70], 2)] {
+        let evidence = failing(true);
+        check(&evidence, Ok(()), 8 * SECOND);
+        for second in seconds {
+            visit(&evidence, Outcome::Failure(ERROR), "/api", second * SECOND);
+        }
+        assert_eq!(share(&evidence, 2 * MINUTE).failures, failures, "{seconds:?}");
+    }
+}
+
+#[test]
+fn a_relapse_counts_the_failures_of_all_nodes_and_restores_the_counts_of_all_nodes() {
+    for relapsing_nodes in [[0, 0], [0, 1], [1, 1]] {
+        let nodes = [failing(true), Evidence::default()];
+        let failures = |now| nodes.iter().map(|node| share(node, now).failures).sum::<u64>();
+        visit(&nodes[1], Outcome::Failure(ERROR), "/api", SECOND);
+        check(&nodes[0], Ok(()), 8 * SECOND);
+        exchange_reports(&nodes, 10 * SECOND);
+        assert_eq!(failures(10 * SECOND), 0);
+
+        for node in relapsing_nodes {
+            visit(&nodes[node], Outcome::Failure(ERROR), "/api", 20 * SECOND);
+        }
+        for now in [25 * SECOND, 2 * MINUTE] {
+            exchange_reports(&nodes, now);
+            assert_eq!(failures(now), 4, "{relapsing_nodes:?}");
+        }
+    }
+}
+
+#[test]
+fn after_a_visitor_has_merely_left_only_a_timeout_fails_a_check() {
+    for (result, fails) in [(ERROR, false), (RequestFailure::Reset, false), (RequestFailure::Timeout, true)] {
+        let evidence = Evidence::default();
+        visit(&evidence, Outcome::Failure(ERROR), "/api", SECOND);
+        check(&evidence, Ok(()), SECOND);
+
+        for now in [MINUTE, 2 * MINUTE] {
+            visit(&evidence, Outcome::Failure(RequestFailure::Abandoned), "/api", now);
+            check(&evidence, Err(result), now);
+        }
+        assert_eq!(evidence.report(3 * MINUTE).failed_checks.is_some(), fails, "{result:?}");
+        assert_eq!(evidence.next_check().is_some(), fails, "{result:?}");
+    }
+}
+
+#[test]
+fn a_repaired_api_recovers_even_if_a_visitor_comes_before_the_check() {
+    for (result, failures) in [(Ok(()), 0), (Err(ERROR), 1)] {
+        let evidence = failing(false);
+        visit(&evidence, Outcome::Success, "/api", 4 * SECOND);
+        let now = check(&evidence, result, 4 * SECOND);
+
+        assert_eq!((share(&evidence, now).failures, evidence.next_check()), (failures, None));
+    }
+}

@@ -239,3 +239,42 @@ async fn a_session_leaves_an_instance_whose_health_check_hangs() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_health_check_has_the_headers_of_a_visit_unless_its_own_replace_them() {
+    let (sender, mut checks) = tokio::sync::mpsc::unbounded_channel();
+    let upstream = Upstream::serve(move |request: Request<Incoming>| {
+        let _ = sender.send(request.headers().clone());
+        async { Response::new(full("")) }
+    });
+    let upstream = upstream.await;
+    let route = json!({
+        "to": upstream.url(),
+        "headers": {"request": {"set": {"X-Url": "{scheme}://{host}{path}", "X-Key": "visitor"}}},
+        "health": {"path": "/up", "headers": {"X-Key": "check", "X-Real-IP": "192.0.2.1"}},
+    });
+    let bench = Bench::with(Config::default());
+    bench.routes(&[("shop.test:https", route.to_string())]);
+
+    let headers = tokio::time::timeout(SOON, checks.recv()).await.unwrap().unwrap();
+    for (name, value) in [
+        ("x-forwarded-proto", "https"),
+        ("x-forwarded-host", "shop.test"),
+        ("x-forwarded-for", "127.0.0.1"),
+        ("x-url", "https://shop.test/up"),
+        ("x-key", "check"),
+        ("x-real-ip", "192.0.2.1"),
+    ] {
+        assert_eq!(Vec::from_iter(headers.get_all(name)), [value], "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_health_check_needs_only_a_status_line() {
+    let upstream = Upstream::says(&["HTTP/1.1 100 Continue\r\n\r\nHTTP/1.0 503 Busy\n"]).await;
+    let bench = Bench::with(Config::default());
+    bench.routes(&[("shop.test:http", json!({"to": upstream.url(), "health": {"path": "/up"}}).to_string())]);
+
+    let instance = explained(&bench, 0, is_unhealthy).await;
+    assert!(format!("{instance:?}").contains("status 503"), "{instance:?}");
+}

@@ -1,14 +1,20 @@
 //! Decides when a problem has appeared or ended.
 //!
-//! A check that finds a new problem counts up, and one that does not find it counts down. So a service that is down most of the
-//! time is reported. A reported problem has ended when all checks in a row miss it, so one that keeps changing is reported once.
+//! The checks that find a new problem add up, until as many checks in a row have missed it as a report needs. So a crash loop is
+//! reported. A reported problem has ended when all checks in a row miss it, so one that keeps changing is reported once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) struct Debounce {
     threshold: u32,
-    new: BTreeMap<String, u32>,
+    new: BTreeMap<String, NewProblem>,
     gone: BTreeMap<String, u32>,
+}
+
+#[derive(Default)]
+struct NewProblem {
+    found: u32,
+    missed_in_a_row: u32,
 }
 
 impl Debounce {
@@ -18,14 +24,14 @@ impl Debounce {
 
     /// Takes the problems that are not reported yet, and returns those to report now.
     pub(super) fn check_new(&mut self, problems: BTreeSet<String>) -> Vec<String> {
-        self.new.retain(|key, count| {
-            *count -= u32::from(!problems.contains(key));
-            *count > 0
+        self.new.retain(|key, problem| {
+            problem.missed_in_a_row = if problems.contains(key) { 0 } else { problem.missed_in_a_row + 1 };
+            problem.missed_in_a_row < self.threshold
         });
         for key in problems {
-            *self.new.entry(key).or_default() += 1;
+            self.new.entry(key).or_default().found += 1;
         }
-        self.new.extract_if(.., |_, count| *count >= self.threshold).map(|(key, _)| key).collect()
+        self.new.extract_if(.., |_, problem| problem.found >= self.threshold).map(|(key, _)| key).collect()
     }
 
     /// Takes the reported problems that are gone, each with a factor for its wait. Returns those to resolve now.

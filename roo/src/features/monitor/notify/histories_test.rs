@@ -105,6 +105,7 @@ fn assert_most_days_are_right(nodes: usize, restarts: Restarts, right_days_min: 
             None => right_days += 1,
         }
     }
+    println!("{right_days} days are right");
     assert!(!runs_all || right_days >= right_days_min, "only {right_days} days are right");
 }
 

@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_problem_is_reported_once_and_does_not_flap() {
-        assert_eq!(statuses("XX....XX..X.X.X.X."), []);
+        assert_eq!(statuses("XX...XX...X.X...XX"), []);
+        assert_eq!(statuses("X..X..X..X..X..X.."), [Status::Firing]);
         assert_eq!(statuses("XX.XX.XX.XX.XX.XX."), [Status::Firing]);
         assert_eq!(statuses("XXXXXX..XX..XX.X.X"), [Status::Firing]);
         assert_eq!(statuses("XXX..X..X..X..X..X"), [Status::Firing]);

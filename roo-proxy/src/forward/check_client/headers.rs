@@ -1,0 +1,127 @@
+//! The headers of a check. They are those of an anonymous visitor on loopback, because an application may treat a request
+//! without them differently. For example, it redirects to HTTPS without `X-Forwarded-Proto`, even while its database is down.
+
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderName, HeaderValue};
+
+use crate::route::host::HostPattern;
+use crate::route::origin::Scheme;
+use crate::route::policy::placeholders::{Piece, pieces};
+use crate::router::Entry;
+use crate::upstream::Upstream;
+
+const CLIENT_IP: &str = "127.0.0.1";
+
+type Headers = Vec<(HeaderName, HeaderValue)>;
+
+pub(in crate::forward) struct CheckHeaders {
+    pub(in crate::forward) host: String,
+    pub(super) others: Headers,
+}
+
+impl CheckHeaders {
+    /// Has the forwarding headers and the route's `headers.request`, except that `User-Agent` is always `agent`.
+    ///
+    /// `public_host` is the host that a visitor asks for. Without it, the headers that would contain it are left out, and
+    /// `Host` defaults to the upstream's own.
+    pub(in crate::forward) fn new(
+        entry: &Entry,
+        upstream: &Upstream,
+        public_host: Option<&str>,
+        path: &str,
+        agent: &'static str,
+    ) -> CheckHeaders {
+        let visit = Visit { entry, host: public_host, path, agent };
+        let upstream_host = upstream.destination.authority().to_string();
+        let mut others = visit.forwarding_headers(&upstream_host);
+        visit.apply_edits(&mut others);
+
+        let edited_host = others.iter().find(|(name, _)| name == HOST).and_then(|(_, value)| value.to_str().ok());
+        let host = edited_host.filter(|host| !host.is_empty()).or(public_host).map_or(upstream_host, str::to_owned);
+        others.retain(|(name, _)| name != HOST);
+
+        let mut headers = CheckHeaders { host, others };
+        headers.set(vec![(USER_AGENT, HeaderValue::from_static(agent))]);
+        headers
+    }
+
+    /// Replaces the headers of the same names.
+    pub(in crate::forward) fn set(&mut self, headers: Headers) {
+        self.others.retain(|(name, _)| headers.iter().all(|(new, _)| new != name));
+        self.others.extend(headers);
+    }
+}
+
+/// `None` for a route such as `*.example`, and for a TCP route.
+pub(in crate::forward) fn exact_host(entry: &Entry) -> Option<String> {
+    match &entry.key.as_ref()?.origin.host {
+        HostPattern::Exact(name) if !entry.has_many_hosts() => Some(name.to_string()),
+        _ => None,
+    }
+}
+
+pub(super) fn scheme_of(entry: &Entry) -> Scheme {
+    entry.key.as_ref().map_or(Scheme::Http, |key| key.origin.scheme)
+}
+
+/// The request that a check imitates.
+struct Visit<'a> {
+    entry: &'a Entry,
+    host: Option<&'a str>,
+    path: &'a str,
+    agent: &'static str,
+}
+
+impl Visit<'_> {
+    /// A TCP route forwards no headers.
+    fn forwarding_headers(&self, upstream_host: &str) -> Headers {
+        let Some(key) = &self.entry.key else { return Vec::new() };
+        let scheme = key.origin.scheme;
+        let port = key.origin.port.unwrap_or(scheme.default_port()).to_string();
+
+        let mut texts = vec![
+            ("x-forwarded-for", CLIENT_IP),
+            ("x-real-ip", CLIENT_IP),
+            ("x-forwarded-proto", scheme.as_str()),
+            ("x-forwarded-port", &port),
+            ("x-origin-host", upstream_host),
+        ];
+        texts.extend(self.host.map(|host| ("x-forwarded-host", host)));
+        texts.into_iter().filter_map(|(name, text)| Some((HeaderName::from_static(name), text.parse().ok()?))).collect()
+    }
+
+    fn apply_edits(&self, headers: &mut Headers) {
+        let Some(edits) = &self.entry.route.settings().headers else { return };
+        let rules = &edits.request;
+        let is_replaced = |name: &HeaderName| rules.set.iter().any(|(own, _)| own == name);
+        headers.retain(|(name, _)| !rules.remove.contains(name) && !is_replaced(name));
+
+        for (name, value) in rules.set.iter().chain(&rules.add) {
+            headers.extend(self.fill(value).map(|value| (name.clone(), value)));
+        }
+    }
+
+    /// Fills in the placeholders. `None` if the value needs a host that is not known.
+    fn fill(&self, value: &HeaderValue) -> Option<HeaderValue> {
+        let Some(pieces) = pieces(value) else { return Some(value.clone()) };
+
+        let mut text = String::new();
+        for piece in pieces.iter() {
+            text.push_str(match piece {
+                Piece::Text(text) => text.as_str(),
+                Piece::ClientIp => CLIENT_IP,
+                Piece::Host => without_port(self.host?),
+                Piece::Scheme => scheme_of(self.entry).as_str(),
+                Piece::Path => self.path.split_once('?').map_or(self.path, |(path, _)| path),
+                Piece::Method => "GET",
+                Piece::RequestId => self.agent,
+                Piece::User | Piece::Header(_) => "",
+            });
+        }
+        HeaderValue::from_bytes(text.trim_ascii().as_bytes()).ok()
+    }
+}
+
+fn without_port(host: &str) -> &str {
+    host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map_or(host, |(name, _)| name)
+}
