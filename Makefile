@@ -100,6 +100,14 @@ bench-network: $(if $(ROO_BIN),,build)
 	misc/install.sh bench
 	python3 -B tests/bench/network/main.py $(OPTIONS)
 
+# Ordinary traffic through the binary OLD and through this build. Needs root. For some rows: ROWS="paused/near/*".
+.PHONY: compare
+compare:
+	@test -x "$(OLD)" || { echo "OLD='$(OLD)' is no executable file. Run: make compare OLD=path/to/roo" >&2; exit 2; }
+	$(if $(ROO_BIN),,$(MAKE) build)
+	misc/install.sh test
+	~/.cache/roo/tools/python/bin/python -B tests/bench/network/compare.py "$(OLD)" "$(or $(ROO_BIN),$(BIN))" "$(or $(ROWS),*)"
+
 # The proxy alone, beside nginx, HAProxy, Traefik and Caddy.
 bench-proxy: build
 	misc/install.sh bench

@@ -21,7 +21,8 @@ fi
 if ! may_skip || available "the Python linter" python; then
   "$tools/python/bin/ruff" check --no-cache --quiet tests
   "$tools/python/bin/ruff" format --no-cache --quiet --check tests
-  count=$((count + 2))
+  "$tools/python/bin/python" -B -m doctest tests/bench/network/verdict.py
+  count=$((count + 3))
 fi
 
 # These come from conda-forge, which misc/install.sh uses only if micromamba is there.

@@ -4,6 +4,7 @@ import contextlib
 import json
 import queue
 import threading
+import time
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 from typing import Any
@@ -13,15 +14,17 @@ from network import Network
 
 FILES = pages.generate()
 BLOCK = pages.noise(1 << 16)
+# /bytes/N and /video/N have N bytes. /wait/N waits N seconds before it reads the request's body and responds.
+LARGE_TYPES = {"/bytes": "application/octet-stream", "/video": "video/mp4"}
 
 
 class Application(ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 256
 
-    def __init__(self, network: Network) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.address = f"127.0.0.1:{self.server_address[1]}"
+    def __init__(self, network: Network, address: str = "127.0.0.1") -> None:
+        super().__init__((address, 0), Handler)
+        self.address = f"{address}:{self.server_address[1]}"
         self.reports: queue.Queue[dict[str, Any]] = queue.Queue()
 
         threading.Thread(target=self.serve_forever, args=[0.1], daemon=True).start()
@@ -39,10 +42,14 @@ class Handler(BaseHTTPRequestHandler):
             super().handle()
 
     def do_GET(self) -> None:
-        path = self.path.partition("?")[0]
-        if path.startswith("/bytes/"):
-            size = int(path.removeprefix("/bytes/"))
-            self.send_head("application/octet-stream", size)
+        path = self.path.partition("?")[0].removeprefix("/far")
+        folder, _, number = path.rpartition("/")
+        if folder == "/wait":
+            time.sleep(float(number))
+            self.send_head("application/json", 0)
+        elif folder in LARGE_TYPES:
+            size = int(number)
+            self.send_head(LARGE_TYPES[folder], size)
             for sent in range(0, size, len(BLOCK)):
                 self.wfile.write(BLOCK[: size - sent])
         elif file := FILES.get(path):
@@ -52,6 +59,8 @@ class Handler(BaseHTTPRequestHandler):
             self.send_error(404)
 
     def do_POST(self) -> None:
+        if self.path.startswith("/wait/"):
+            time.sleep(float(self.path.removeprefix("/wait/")))
         body = self.rfile.read(int(self.headers["Content-Length"]))
         if self.path == "/report":
             self.server.reports.put(json.loads(body))

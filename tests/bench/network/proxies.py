@@ -19,6 +19,8 @@ class Route:
     upstream: str
     is_h2c: bool = False
     serves_http3: bool = False
+    # Roo sends the path /far to it.
+    distant_upstream: str | None = None
 
     @property
     def url(self) -> str:
@@ -41,7 +43,10 @@ def create_certificate(assets: Path) -> None:
 
 
 def roo(binary: str, network: Network, route: Route) -> None:
-    routes = network.write("routes.yaml", f"routes:\n  {HOST}:https:\n    to: ['{route.url}']\n")
+    rules = f"  {HOST}:https:\n    to: ['{route.url}']\n"
+    if route.distant_upstream:
+        rules += f"  {HOST}:https/far:\n    to: ['http://{route.distant_upstream}']\n"
+    routes = network.write("routes.yaml", f"routes:\n{rules}")
     flags = ["--https=0.0.0.0:443", "--http=127.0.0.1:0", "--raft=127.0.0.1:0", f"--apply={routes}"]
     if route.serves_http3:
         flags.append("--http3")
