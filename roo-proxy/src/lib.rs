@@ -80,6 +80,7 @@ pub use message::trace::TraceContext;
 pub use net::descriptors::reserve_descriptors_from;
 pub use net::keepalive::set_client_keepalive;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
+pub use net::log_throttle::LogThrottle;
 pub use net::machine::Machine;
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use pipeline::node_health::HEALTH_PATH;

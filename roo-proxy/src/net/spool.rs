@@ -6,7 +6,6 @@
 mod extents;
 mod storage;
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
 use std::os::unix::fs::FileExt;
@@ -14,7 +13,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use rustix::io::{ReadWriteFlags, preadv2};
@@ -23,6 +21,7 @@ use tokio::task::JoinHandle;
 
 use super::buffer::BUFFER_BYTES;
 use super::fairness::Pacer;
+use super::log_throttle::LogThrottle;
 use extents::Extents;
 use storage::SpoolFile;
 pub(crate) use storage::{Disk, Purpose, SMALL_BODY_BYTES, Storage};
@@ -36,12 +35,10 @@ const FILE_BYTES_MIN: usize = 4 * 1024;
 /// How much of what has left may be replaced without free space. The rest of that memory may belong to others by now.
 const CREDIT_BYTES_MAX: u64 = 2 << 20;
 
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
 thread_local! {
     /// Limits the blocking threads of a worker.
     static THREADS: Arc<Semaphore> = Arc::new(Semaphore::new(4));
-    static WARNED_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+    static WARNINGS: LogThrottle = LogThrottle::default();
 }
 
 /// Why a spool takes no more until some of its bytes have left.
@@ -312,9 +309,8 @@ impl Spool {
 
     fn warn(&self, error: &io::Error) {
         if let Some(file) = &self.file
-            && WARNED_AT.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+            && WARNINGS.with(LogThrottle::allows)
         {
-            WARNED_AT.set(Some(Instant::now()));
             let directory = file.disk.directory.display();
             tracing::warn!(%directory, %error, "cannot buffer bodies on disk; slow clients can hold upstream connections");
         }

@@ -32,6 +32,7 @@ use crate::message::failure::Failure;
 use crate::message::header_cache::HeaderCache;
 use crate::net::buffer::Buffers;
 use crate::net::deadline::Sweep;
+use crate::net::log_throttle::LogThrottle;
 use crate::router::Entry;
 use crate::telemetry::access_log::{Journal, Writer};
 use crate::telemetry::event::Event;
@@ -74,8 +75,8 @@ pub(crate) struct Worker {
     pub(crate) turned_away: Rc<()>,
     /// When a request came last in a drain.
     pub(crate) asked_last: Cell<Option<Instant>>,
-    /// When a malformed HTTP/2 request was last logged.
-    pub(crate) protocol_error_logged: Cell<Option<Instant>>,
+    /// For the warnings about malformed HTTP/2 requests.
+    pub(crate) protocol_error_log: LogThrottle,
     pub(crate) ban_watchers: admission::banned::Watchers,
     /// How many clients there were.
     clients: Cell<u64>,
@@ -120,7 +121,7 @@ impl Worker {
             live: LiveRequests::new(),
             turned_away: Rc::new(()),
             asked_last: Cell::new(None),
-            protocol_error_logged: Cell::new(None),
+            protocol_error_log: LogThrottle::default(),
             ban_watchers: Default::default(),
             clients: Cell::new(0),
             tracker: TaskTracker::new(),

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{BUDGET, Budget, Use, account, count_lost_transfer};
 use crate::map::Map;
+use crate::net::log_throttle::LogThrottle;
 
 /// The name of the counter of evicted transfers.
 pub(crate) const EVICTIONS: &str = "roo_stalled_evictions_total";
@@ -22,8 +23,6 @@ pub(super) const MOVED_BYTES_MIN: u64 = 16 * 1024;
 /// How long a search that found too few stopped transfers is not repeated.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
 thread_local! {
     static STALLS: RefCell<Stalls> = RefCell::default();
 }
@@ -34,7 +33,7 @@ struct Stalls {
     entries: Map<u64, Entry>,
     last_id: u64,
     searched_at: Option<Instant>,
-    warned_at: Option<Instant>,
+    warnings: LogThrottle,
 }
 
 struct Entry {
@@ -60,8 +59,7 @@ impl Stalls {
         }
 
         metrics::counter!(EVICTIONS).increment(1);
-        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            self.warned_at = Some(Instant::now());
+        if self.warnings.allows() {
             tracing::warn!(
                 budget_bytes = BUDGET.with_borrow(|budget| budget.limit()),
                 "closing stalled transfers to stay within the memory budget; raise the memory limit to keep more of them"

@@ -5,18 +5,19 @@
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use rustls::CertificateError;
 use tokio::task::JoinSet;
 
+use crate::net::log_throttle::LogThrottle;
 use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::tls::{ClientCertificate, Secured};
 use crate::worker::shared::Shared;
 
-/// Anyone can cause a line, so a node logs at most this many in a second.
-const LINES_PER_SECOND: u64 = 10;
+/// Any client can cause a line, so all workers share this limit.
+static REFUSALS: LogThrottle = LogThrottle::with_burst(Duration::from_millis(100), 10);
 
 /// The certificate that the client has sent for the origin of `entry`.
 pub(crate) fn certificate(stream: &Secured, entry: &Entry) -> Option<Arc<ClientCertificate>> {
@@ -64,7 +65,7 @@ pub(super) fn log_refusal(entry: &Entry, client: IpAddr, error: &io::Error) {
         Some(rustls::Error::InvalidCertificate(error)) => reason(error),
         _ => return,
     };
-    if let Some(key) = entry.key.as_ref().filter(|_| may_log()) {
+    if let Some(key) = entry.key.as_ref().filter(|_| REFUSALS.allows()) {
         tracing::warn!(route = %key.origin, %client, "client certificate refused: {reason}");
     }
 }
@@ -85,13 +86,4 @@ fn reason(error: &CertificateError) -> String {
         other => return other.to_string(),
     };
     text.to_owned()
-}
-
-fn may_log() -> bool {
-    // Each second has a range of values, in which this counts its lines.
-    static USED: AtomicU64 = AtomicU64::new(0);
-    let start = jiff::Timestamp::now().as_second().unsigned_abs() * (LINES_PER_SECOND + 1);
-    let end = start + LINES_PER_SECOND;
-    let next = |used: u64| (used != end).then(|| if (start..end).contains(&used) { used + 1 } else { start + 1 });
-    USED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
 }

@@ -1,17 +1,12 @@
 //! Counts and logs the requests and connections that the h2 crate ends for breaking the rules of HTTP/2.
 
-use tokio::time::{Duration, Instant};
-
 use crate::worker::client::Client;
-
-/// Each worker logs at most one protocol error in this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The h2 crate resets a malformed request without handing it over, so the frame that it writes is the only trace.
 #[cold]
 pub(super) fn report_resets(client: &Client, count: u32) {
     client.worker.measures.protocol_errors(count);
-    if is_log_due(client) {
+    if client.worker.protocol_error_log.allows() {
         tracing::warn!(
             peer = %client.peer.address,
             host = client.tls.as_ref().map(|tls| tls.name.as_str()),
@@ -28,7 +23,7 @@ pub(super) fn report_end(client: &Client, error: &h2::Error) {
     }
 
     client.worker.measures.protocol_errors(1);
-    if is_log_due(client) {
+    if client.worker.protocol_error_log.allows() {
         tracing::warn!(
             peer = %client.peer.address,
             host = client.tls.as_ref().map(|tls| tls.name.as_str()),
@@ -37,13 +32,4 @@ pub(super) fn report_end(client: &Client, error: &h2::Error) {
              header; if the client is a load balancer, let it use HTTP/1.1 or TCP"
         );
     }
-}
-
-fn is_log_due(client: &Client) -> bool {
-    let logged = &client.worker.protocol_error_logged;
-    let is_due = logged.get().is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL);
-    if is_due {
-        logged.set(Some(Instant::now()));
-    }
-    is_due
 }

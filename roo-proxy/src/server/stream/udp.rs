@@ -25,6 +25,7 @@ use crate::forward::pick::Picked;
 use crate::forward::report::record_connect_error;
 use crate::forward::{stream, wake};
 use crate::message::failure::Failure;
+use crate::net::log_throttle::LogThrottle;
 use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
@@ -41,7 +42,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an ICMP port unreachable may take, and the pause after one. Linux sends about one per second.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
-const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 /// The node's UDP sessions are limited to its connection limit divided by this, which leaves descriptors for TCP.
 const CONNECTIONS_PER_SESSION: usize = 4;
@@ -53,8 +53,8 @@ struct Listener {
     sessions: RefCell<HashMap<Flow, Weak<Session>>>,
     /// For both directions; never borrowed across an await.
     buffer: RefCell<Vec<u8>>,
-    /// When it last logged that no session is free.
-    warned_at: Cell<Option<Instant>>,
+    /// For the warning that no session is free.
+    warnings: LogThrottle,
 }
 
 struct Session {
@@ -71,8 +71,14 @@ struct Session {
 /// Receives the datagrams of clients until the port is closed.
 pub(super) async fn receive(worker: Rc<Worker>, port: Arc<Port>, socket: PortSocket) {
     let buffer = RefCell::new(vec![0; DATAGRAM_BYTES_MAX]);
-    let listener =
-        Rc::new(Listener { worker, port, socket, sessions: RefCell::default(), buffer, warned_at: Cell::new(None) });
+    let listener = Rc::new(Listener {
+        worker,
+        port,
+        socket,
+        sessions: RefCell::default(),
+        buffer,
+        warnings: LogThrottle::default(),
+    });
     let mut closed = pin!(closed(&listener.worker, &listener.port));
     loop {
         tokio::select! {
@@ -136,8 +142,7 @@ impl Listener {
             None => return,
         };
 
-        if self.warned_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            self.warned_at.set(Some(Instant::now()));
+        if self.warnings.allows() {
             tracing::warn!(
                 route = %entry.origin, limit,
                 "all UDP sessions are in use, so datagrams of new clients are dropped; \

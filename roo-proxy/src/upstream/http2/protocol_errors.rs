@@ -1,17 +1,13 @@
 //! Counts and logs the connections that the h2 crate closes because an upstream breaks the rules of HTTP/2.
 
-use std::cell::Cell;
 use std::net::SocketAddr;
 
-use tokio::time::{Duration, Instant};
+use crate::net::log_throttle::LogThrottle;
 
 pub(crate) const UPSTREAM_PROTOCOL_ERRORS: &str = "roo_upstream_http2_protocol_errors_total";
 
-/// Each worker logs at most one protocol error in this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
-
 thread_local! {
-    static LOGGED: Cell<Option<Instant>> = const { Cell::new(None) };
+    static WARNINGS: LogThrottle = LogThrottle::default();
 }
 
 /// Reports the error that has ended a connection, unless the upstream or the network has ended the connection. A Unix
@@ -22,8 +18,7 @@ pub(super) fn report_end(address: Option<SocketAddr>, error: &h2::Error) {
     }
 
     metrics::counter!(UPSTREAM_PROTOCOL_ERRORS).increment(1);
-    if LOGGED.get().is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-        LOGGED.set(Some(Instant::now()));
+    if WARNINGS.with(LogThrottle::allows) {
         tracing::warn!(
             address = address.map(tracing::field::display),
             %error,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use roo_acme::{
@@ -12,7 +12,7 @@ use roo_acme::{
     wildcard_above,
 };
 use roo_kv::{Error, Expect, Key, PutOptions, ReadLevel, Store};
-use roo_proxy::{Control, HostName};
+use roo_proxy::{Control, HostName, LogThrottle};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -33,7 +33,7 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 /// How often to see which names are still visited, and which are not any more.
 const LOOK_AGAIN: Duration = Duration::from_secs(60 * 60);
 /// How often to tell that there are too many new names.
-const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
+static LIMIT_WARNINGS: LogThrottle = LogThrottle::new(Duration::from_hours(1));
 
 /// What is done about visits.
 pub(crate) struct Visits {
@@ -63,7 +63,6 @@ pub(super) struct Desk {
     places: Arc<Mutex<BTreeMap<String, usize>>>,
     /// One writes at a time: names of one domain are in one record.
     writing: tokio::sync::Mutex<()>,
-    warned: Mutex<Option<Instant>>,
 }
 
 impl Visits {
@@ -147,9 +146,7 @@ impl Visits {
     }
 
     fn warn_of_many(&self, name: &str) {
-        let mut warned = self.desk.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.is_none_or(|at| at.elapsed() > WARN_EVERY) {
-            *warned = Some(Instant::now());
+        if LIMIT_WARNINGS.allows() {
             tracing::warn!(
                 name,
                 new_max = self.new_max,

@@ -9,8 +9,8 @@ mod read;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use rustix::fs::{CWD, OFlags, ResolveFlags};
 use rustix::io::Errno;
@@ -22,6 +22,7 @@ use super::body::Body;
 use super::response::Representation;
 use crate::fields::keys;
 use crate::net::descriptors::outside_reserve;
+use crate::net::log_throttle::LogThrottle;
 use crate::route::fastcgi::SCRIPT_SUFFIX;
 use crate::route::files::directory::{
     BENEATH, DiskError, FOR_READING, OPENAT2_FIX, blocking, open, open_directory, open_following, real_path,
@@ -55,9 +56,7 @@ struct Directory {
     has_link: AtomicBool,
     follows_links: bool,
     route: Arc<str>,
-    created: Instant,
-    /// The minute since then from which the log takes another link.
-    next_report: AtomicU64,
+    link_warnings: LogThrottle,
 }
 
 impl Directory {
@@ -83,8 +82,7 @@ impl Directory {
     }
 
     fn report_link(&self, path: &str) {
-        let minute = self.created.elapsed().as_secs() / 60;
-        if self.next_report.fetch_max(minute + 1, Ordering::Relaxed) <= minute {
+        if self.link_warnings.allows() {
             let fix = match self.follows_links {
                 _ if !has_openat2() => OPENAT2_FIX,
                 true => {
@@ -107,8 +105,7 @@ impl Disk {
             has_link: AtomicBool::new(false),
             follows_links: entry.route.get(keys::FILES_FOLLOW_LINKS),
             route: entry.origin.clone(),
-            created: Instant::now(),
-            next_report: AtomicU64::new(0),
+            link_warnings: LogThrottle::default(),
         };
         Disk { directory: Arc::new(directory) }
     }
