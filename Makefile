@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-crowds bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
+.PHONY: preflight build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-crowds bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
 
 build: export RUSTC_WRAPPER ?= $(CURDIR)/misc/rustc-wrapper.sh
 build:
@@ -12,7 +12,6 @@ build:
 	misc/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)
 
 run:
-	@misc/preflight.sh rust
 	$(CARGO) build --profile quick --locked -p roo
 	exec target/quick/roo dev
 
@@ -122,6 +121,11 @@ bench-kv: build
 bench-dashboard: build
 	misc/install.sh test
 	misc/isolate.sh ~/.cache/roo/tools/python/bin/python -B tests/bench/dashboard.py $(BIN)
+
+# Every target that compiles first checks the system, the toolchain and the path.
+build run test test-all fuzz corpus lint fix arm64: preflight
+preflight:
+	@misc/preflight.sh rust
 
 clean:
 	$(CARGO) clean

@@ -33,7 +33,10 @@ fi
 # Without it, Glewlwyd's package would pull in a MySQL client.
 [ "$task" != test ] || has glewlwyd || missing+=(dbconfig-no-thanks)
 
-if [ ${#missing[@]} -gt 0 ] && { [ "$(id -u)" != 0 ] || ! has apt-get; }; then
+if [ ${#missing[@]} -gt 0 ] && ! has apt-get; then
+  echo "this system has no apt: install the equivalents of these Debian packages: ${missing[*]}" >&2
+  code=1
+elif [ ${#missing[@]} -gt 0 ] && [ "$(id -u)" != 0 ]; then
   echo "missing Debian packages: ${missing[*]}. Run: sudo misc/install.sh $task" >&2
   code=1
 elif [ ${#missing[@]} -gt 0 ]; then
@@ -56,16 +59,26 @@ if [ "$task" = test ] && ! has testssl && [ "$(id -u)" = 0 ] && has apt-get; the
   "$apt" testssl.sh || true
 fi
 
+# has_conda_package PACKAGE SPEC
+has_conda_package() {
+  if [ "$1" != "$2" ]; then
+    compgen -G "$tools/$1/conda-meta/${2/=/-}-*.json" >/dev/null
+    return
+  fi
+  # The benchmarks take the newer of the system's copy and this one. Debian 12's docker-compose is no plugin for `docker compose`.
+  { [[ $task != bench && $1 != docker-compose ]] && has "$1"; } || [ -x "$tools/$1/bin/$1" ]
+}
+
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
 if [[ $task == test || $task == bench || $task == deny ]] && has micromamba; then
   packages=(oauth2-proxy traefik biome typescript docker-compose actionlint)
   [ "$task" != deny ] || packages=(cargo-deny)
   [ "$task" != bench ] || packages=(traefik caddy oauth2-proxy valgrind)
   for package in "${packages[@]}"; do
-    # The benchmarks take the newer of the system's copy and this one. Debian 12's docker-compose is no plugin for `docker compose`.
-    { [[ $task != bench && $package != docker-compose ]] && has "$package"; } || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||
-      micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$package" >/dev/null ||
-      echo "cannot install $package from conda-forge" >&2
+    spec=$(conda_spec "$package")
+    has_conda_package "$package" "$spec" ||
+      micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$spec" >/dev/null ||
+      echo "cannot install $spec from conda-forge" >&2
   done
 fi
 

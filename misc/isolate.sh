@@ -28,8 +28,12 @@ if [ "$(id -u)" != 0 ]; then
 fi
 if ! reason=$("${enter[@]}" sh -c "$loopback_up" 2>&1); then
   echo "cannot create a network namespace for the tests: $reason" >&2
-  echo "Install iproute2 and allow user namespaces, or run as root, or set ROO_TEST_NETWORK=host." >&2
+  echo "Allow user namespaces, or run as root (in a container, with --privileged), or set ROO_TEST_NETWORK=host." >&2
   exit 1
+fi
+# Roo recognises a container by these mounts. Only root can replace them.
+if [ "$(id -u)" = 0 ] && grep -qE '[0-9a-f]{64}/[^ ]+ /etc/' /proc/self/mountinfo; then
+  enter+=(--mount "$(dirname "$0")/host-mounts.sh")
 fi
 export ROO_TEST_NETWORK=isolated
 exec "${enter[@]}" sh -c "$loopback_up"' && exec "$@"' sh "${drop[@]}" "$@"

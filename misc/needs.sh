@@ -2,6 +2,9 @@
 # Sourced by the scripts that install programs, and by those that skip tests for a lack of them.
 
 tools=$HOME/.cache/roo/tools
+# The prefix of a printed command that needs root.
+sudo=
+[ "$(id -u)" = 0 ] || sudo="sudo "
 
 # debian_packages TASK: on each line, a package that the task needs and a program or file of it.
 debian_packages() {
@@ -38,24 +41,43 @@ has_module() {
   /usr/bin/python3 -c "import $1" 2>/dev/null
 }
 
-# For root and in CI, a missing program is a failure.
+# With ROO_TEST_NO_SKIP, which .ci/run sets, a test that cannot run is a failure.
 may_skip() {
-  [ "$(id -u)" != 0 ] && [ -z "${CI:-}" ]
+  [ -z "${ROO_TEST_NO_SKIP:-}" ]
+}
+
+# Whether this process may mount file systems and create network devices. Root in an ordinary container may not.
+is_privileged() {
+  [ "$(id -u)" = 0 ] && unshare --mount --net true 2>/dev/null
+}
+
+# conda_spec PACKAGE: the package with its pinned version, if any. A new linter's warnings must not fail an unchanged commit.
+conda_spec() {
+  case $1 in
+    actionlint) echo actionlint=1.7.12 ;;
+    biome) echo biome=2.4.10 ;;
+    mdbook) echo mdbook=0.5.2 ;;
+    typescript) echo typescript=5.9.3 ;;
+    *) echo "$1" ;;
+  esac
 }
 
 # remedy NEED: prints how to add it, or nothing if this machine has it.
 remedy() {
-  local apt="sudo apt-get install"
+  local apt="${sudo}apt-get install" privileges="run the tests as root"
+  has apt-get || apt="install the equivalent of Debian's"
+  [ -n "$sudo" ] || privileges="run the tests outside a container, or start the container with --privileged"
   case $1 in
-    root) [ "$(id -u)" = 0 ] || echo "run make test as root" ;;
-    namespaces) [ "${ROO_TEST_NETWORK:-}" != host ] || echo "allow user namespaces, or run make test as root" ;;
-    docker) docker version >/dev/null 2>&1 || echo "$apt docker.io && sudo adduser $(id -un) docker" ;;
+    root) is_privileged || echo "$privileges" ;;
+    namespaces) [ "${ROO_TEST_NETWORK:-}" != host ] || echo "${sudo:+allow user namespaces, or }$privileges" ;;
+    host-mounts) ! misc/isolate.sh grep -qE '[0-9a-f]{64}/[^ ]+ /etc/' /proc/self/mountinfo || echo "$privileges" ;;
+    docker) docker version >/dev/null 2>&1 || echo "$apt docker.io, start Docker, and give $(id -un) access to its socket" ;;
     grpcio) has_module grpc || echo "$apt python3-grpcio" ;;
     python) [ -e "$tools/python/requirements.txt" ] || echo "$apt python3-venv" ;;
     moto_server | oidc-provider-mock) has "$1" || has "$tools/$1/bin/$1" || echo "$apt python3-venv" ;;
-    crowdsec) "$tools/$1/bin/$1" -version >/dev/null 2>&1 || echo "sudo apt-get update && $apt libsqlite3-0" ;;
+    crowdsec) "$tools/$1/bin/$1" -version >/dev/null 2>&1 || echo "${sudo}apt-get update && $apt libsqlite3-0" ;;
     actionlint | biome | oauth2-proxy | traefik | typescript)
-      has "${1/typescript/tsc}" || has "$tools/$1/bin/${1/typescript/tsc}" || echo "micromamba create -c conda-forge -p $tools/$1 $1" ;;
+      has "${1/typescript/tsc}" || has "$tools/$1/bin/${1/typescript/tsc}" || echo "micromamba create -c conda-forge -p $tools/$1 $(conda_spec "$1")" ;;
     *) has "$1" || echo "$apt $(debian_packages test | awk -v program="$1" '$2 == program { print $1 }')" ;;
   esac
 }

@@ -5,6 +5,9 @@
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
 
+# shellcheck source=misc/needs.sh
+. "$(dirname "${BASH_SOURCE[0]}")/needs.sh"
+
 # check_parts KNOWN NAME...: exits if a name is not among the known ones.
 check_parts() {
   local name
@@ -83,6 +86,10 @@ summary() {
   grep -h $'^skipped\t' "$results"/*.log | sort -t $'\t' -u -k 3,3 -k 2,2 >"$results/skipped"
   awk -F '\t' '$3 != need { need = $3; print "skipped for lack of " need " (" $4 "):" } { print "    " $2 }' "$results/skipped"
   skipped=$((skipped + $(cut -f 2 "$results/skipped" | sort -u | wc -l)))
+  if [ "$skipped" != 0 ] && ! may_skip; then
+    echo "ROO_TEST_NO_SKIP is set, so the skipped tests count as failed"
+    failed=$((failed + skipped)) skipped=0
+  fi
   echo "$passed passed, $failed failed, $skipped skipped"
   [ "$failed" = 0 ]
 }
@@ -94,8 +101,8 @@ cargo_test() {
 
 # swarm_tests: real Docker daemons, each in a network namespace.
 swarm_tests() {
-  if [ "$(id -u)" != 0 ]; then
-    echo "only root can create network namespaces and start Docker daemons: run make test PARTS=swarm as root"
+  if ! is_privileged; then
+    echo "cannot create network namespaces and start Docker daemons: $(remedy root)"
     return 77
   fi
   if ! command -v dockerd >/dev/null; then

@@ -12,6 +12,8 @@ need() { command -v "$1" >/dev/null || die "$1 is missing: install it (Debian: $
 
 check_rust() {
   local needed found compiler=${CC:-cc} target=${CARGO_TARGET_DIR:-$here/target}
+  [ "$(uname -s)" = Linux ] || die "Roo runs only on Linux: on $(uname -s), build its image with 'docker build -t roo:latest .'"
+  [[ $target == /* ]] || target=$here/$target
   needed=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$here/Cargo.toml")
   # CARGO may have arguments, as in `cargo +stable`.
   found=$(${CARGO:-cargo} --version | awk '{ print $2 }') || die "Rust is missing: install $needed or later with rustup (https://rustup.rs)"

@@ -10,8 +10,6 @@ cd "$(dirname "$0")/.." || exit
 
 # shellcheck source=misc/parts.sh
 . misc/parts.sh
-# shellcheck source=misc/needs.sh
-. misc/needs.sh
 
 # Most parts wait more than they compute, so these lanes run side by side. The parts of a lane run in order.
 core_lanes=("units" "proxy docker acme raft main")

@@ -36,3 +36,21 @@ fn the_binary_is_isolated_unless_cargo_run_starts_it() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_container_keeps_its_hosts_file_but_not_the_mount_by_which_roo_recognises_it() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let container = "a1".repeat(32);
+    let script = r#"mkdir $0 && echo 127.0.0.1 kept.test >$0/hosts && mount --bind $0/hosts /etc/hosts &&
+        exec "$1" cat /etc/hosts /proc/self/mountinfo"#;
+
+    let output = std::process::Command::new("unshare")
+        .args(["--mount", "sh", "-c", script, &container, concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/isolate.sh")])
+        .current_dir(&directory)
+        .env_remove("ROO_TEST_NETWORK")
+        .output()?;
+
+    let printed = crate::support::cli::text(&output);
+    ensure!(printed.contains("kept.test") && !printed.contains(&container), "{printed}");
+    Ok(())
+}

@@ -27,15 +27,19 @@ pub async fn isolated(test: impl Future<Output = Result<()>>) -> Result<()> {
     if std::env::var_os(INSIDE).is_some() {
         return test.await;
     }
-    let in_namespace = || {
-        let mut command = Command::new("unshare");
-        let setup = r#"PATH=$PATH:/usr/sbin:/sbin; ip link set lo up && ip route add 127.0.0.0/8 dev lo && exec "$@""#;
-        command.args(["--map-root-user", "--net", "--mount", "sh", "-c", setup, "sh"]).kill_on_drop(true);
-        command
-    };
+
+    let program = std::env::current_exe()?;
+    let mut command = Command::new("unshare");
+    // In a user namespace, root cannot enter another user's private home. Root needs no such namespace.
+    let probe = Command::new("unshare").args(["--map-root-user", "test", "-x"]).arg(&program).output().await?;
+    if probe.status.success() {
+        command.arg("--map-root-user");
+    }
+    let setup = r#"PATH=$PATH:/usr/sbin:/sbin; ip link set lo up && ip route add 127.0.0.0/8 dev lo && exec "$@""#;
+    command.args(["--net", "--mount", "sh", "-c", setup, "sh"]).kill_on_drop(true);
+
     let name = std::thread::current().name().unwrap_or_default().to_owned();
-    let output =
-        in_namespace().arg(std::env::current_exe()?).args(["--exact", &name]).env(INSIDE, "1").output().await?;
+    let output = command.arg(program).args(["--exact", &name]).env(INSIDE, "1").output().await?;
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
     Ok(())

@@ -52,18 +52,44 @@ async fn the_image_builds_with_the_snap_and_docker_29() -> Result<()> {
     Ok(())
 }
 
-/// Without the wrapper, `docker build` would need more memory than the README says.
-#[test]
-fn the_dockerfile_compiles_with_the_wrapper_of_make_build() -> Result<()> {
-    let read = |name| std::fs::read_to_string(format!("{CHECKOUT}/{name}"));
-    let wrapper = "misc/rustc-wrapper.sh";
+#[tokio::test]
+async fn every_target_that_compiles_refuses_another_system_first() -> Result<()> {
+    let host = Host::new();
+    host.write("bin/uname", "#!/bin/sh\necho Darwin\n")?;
+    // A target without the check runs this shell, so it neither compiles nor installs anything.
+    let shell = host.write("shell", "#!/bin/sh\ncase $2 in misc/preflight.sh*) exec sh \"$@\";; esac\nexit 1\n")?;
 
-    for name in ["Makefile", "Dockerfile"] {
-        let sets_it = read(name)?.lines().any(|line| line.contains("RUSTC_WRAPPER") && line.contains(wrapper));
-        ensure!(sets_it, "{name} does not use {wrapper}");
+    for target in "build run test test-all soak fuzz corpus lint verify fix image deb dist arm64 bench".split(' ') {
+        let mut make = with_tools_of(&host, Command::new("make"))?;
+        make.args(["-C", CHECKOUT, target]).arg(format!("SHELL={}", shell.display()));
+        fails_with(&make.output().await?, "Roo runs only on Linux")?;
     }
-    ensure!(read(".dockerignore")?.contains(&format!("\n!{wrapper}\n")), "the build context lacks {wrapper}");
     Ok(())
+}
+
+#[tokio::test]
+async fn root_in_a_container_skips_tests_by_name_unless_skips_are_forbidden() -> Result<()> {
+    let host = Host::new();
+    succeed(Command::new("cp").args(["-R", &format!("{CHECKOUT}/misc")]).arg(host.0.dir())).await?;
+    host.write("misc/install.sh", "#!/bin/sh\n")?;
+    host.write("tests/needs.txt", "e2e main_job::isolated namespaces\ne2e main_job::mounts root\n")?;
+    host.write("bin/id", "#!/bin/sh\necho 0\n")?;
+    host.write("bin/unshare", "#!/bin/sh\nexit 1\n")?;
+    let cargo = r#"#!/bin/sh
+        case "$*" in
+          *--list*) printf 'main_job::%s: test\n' isolated mounts plain ;;
+          *--exact*) exec misc/isolate.sh echo 'test result: ok. 1 passed; 0 failed' ;;
+        esac"#;
+    host.write("bin/cargo", cargo)?;
+    let mut tests = with_tools_of(&host, Command::new(host.0.path("misc/test.sh")))?;
+    tests.args(["main", "swarm"]).env("HOME", host.0.dir()).env("CI", "true");
+
+    let summary = succeed(&mut tests).await?;
+    for part in ["--privileged):\n    main_job::isolated", "--privileged):\n    main_job::mounts", "not run: swarm"] {
+        ensure!(summary.contains(part), "{summary}");
+    }
+
+    fails_with(&tests.env("ROO_TEST_NO_SKIP", "1").output().await?, "0 passed, 2 failed, 0 skipped")
 }
 
 /// `docker stack deploy` fills an empty value from the shell's variable of the same name.
