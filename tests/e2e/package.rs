@@ -83,6 +83,16 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     Ok(())
 }
 
+#[tokio::test]
+async fn a_new_installation_opens_the_raft_port_only_with_peers() -> Result<()> {
+    let context = Context::new();
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/package/ports.sh")).arg(roo_bin());
+
+    succeed(command.current_dir(context.dir()).kill_on_drop(true)).await.map(drop)
+}
+
 /// The unit's command, environment and system call filter, with its paths below `root` and its listeners on loopback.
 fn unit_command(root: &Path, unit_file: &Path, [http, https, api]: [SocketAddr; 3]) -> Result<Command> {
     let below_root = |text: &str| text.strip_prefix('/').map_or_else(|| text.into(), |path| root.join(path));

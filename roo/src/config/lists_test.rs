@@ -50,3 +50,19 @@ fn raft_listens_on_ipv6_if_the_peers_connect_over_it() {
     assert_eq!(raft(&[("peers", "10.0.0.1,node2")]), "0.0.0.0:6300");
     assert_eq!(raft(&[("peers", "fd00::2"), ("raft", "10.0.0.1:7")]), "10.0.0.1:7");
 }
+
+#[test]
+fn raft_that_needs_peers_leaves_loopback_with_any_setting_of_a_cluster() {
+    for (variable, expected) in [
+        (("ROO_PEERS", ""), "127.0.0.1:6300"),
+        (("ROO_PEERS", "10.0.0.2"), "0.0.0.0:6300"),
+        (("ROO_PEERS", "fd00::2"), "[::]:6300"),
+        (("ROO_DNS", "nodes.test"), "0.0.0.0:6300"),
+        (("ROO_SERVICE", "roo"), "0.0.0.0:6300"),
+        (("ROO_ADVERTISE", "10.0.0.1"), "0.0.0.0:6300"),
+        (("ROO_RAFT", ":7"), "0.0.0.0:7"),
+    ] {
+        let config = resolve(&[], &[("ROO_RAFT_NEEDS_PEERS", "true"), variable], &[]).expect("valid");
+        assert_eq!(config.raft.to_string(), expected, "{variable:?}");
+    }
+}

@@ -240,7 +240,13 @@ impl Config {
             reader.read(name, parse).filter(|given| !given.is_empty()).unwrap_or_else(|| reader.default(name, parse))
         });
         let api = reader.value("api", |text| address::listen(text, ip));
-        let raft_ip = if is_ipv6_cluster(reader) { proxy_ip } else { ip };
+        let raft_ip = if is_raft_local(reader) {
+            Ipv4Addr::LOCALHOST.into()
+        } else if is_ipv6_cluster(reader) {
+            proxy_ip
+        } else {
+            ip
+        };
         let raft = reader.value("raft", |text| address::listen(text, raft_ip));
         let machine = machine::detect();
         let resolver = reader.read("resolver", resolver);
@@ -362,6 +368,13 @@ fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) 
         warnings.push(format!("{PUBLISHED_HTTPS} is ignored: {} is not a port number", quote(&text)));
     }
     port
+}
+
+/// Whether `--raft-needs-peers` applies: no setting says that other nodes will connect.
+fn is_raft_local(reader: &mut Reader<'_>) -> bool {
+    let cluster_settings = ["peers", "dns", "service", "advertise", "raft"];
+    reader.value("raft-needs-peers", boolean)
+        && cluster_settings.iter().all(|name| matches!(reader.sources.find(name), Ok(None)))
 }
 
 /// Whether the other nodes will connect over IPv6: `--advertise` is such an address, or all of `--peers` are.
