@@ -86,7 +86,7 @@ impl Site {
         let dns = Command::new("pebble-challtestsrv")
             .args(["-defaultIPv4", "127.0.0.1", "-defaultIPv6", ""])
             .args(["-http01", "", "-https01", "", "-tlsalpn01", ""])
-            .args(["-dns01", &format!("127.0.0.1:{dns_port}")])
+            .args(dns_flags(dns_port))
             .args(["-management", &format!("127.0.0.1:{dns_management_port}")])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -140,6 +140,19 @@ impl Site {
         }});
         config.to_string()
     }
+}
+
+/// The flags with which `pebble-challtestsrv` serves DNS on `port` alone. Later versions renamed `-dns01` and added `-doh`.
+fn dns_flags(port: u16) -> Vec<String> {
+    let help = Command::new("pebble-challtestsrv").arg("-help").output().expect(INSTALL);
+    let help = String::from_utf8_lossy(&help.stderr);
+
+    let name = if help.contains("-dnsserver") { "-dnsserver" } else { "-dns01" };
+    let mut flags = vec![format!("{name}=127.0.0.1:{port}")];
+    if help.contains("-doh ") {
+        flags.push("-doh=".to_owned());
+    }
+    flags
 }
 
 impl Pebble {

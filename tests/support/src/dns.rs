@@ -9,7 +9,8 @@ use anyhow::Result;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::oneshot;
 
 /// Addresses by name; the empty name stands for all others.
@@ -26,7 +27,7 @@ pub struct Dns {
 
 impl Dns {
     pub async fn start(answers: Vec<Ipv4Addr>) -> Result<Self> {
-        let socket = UdpSocket::bind("127.0.0.1:0").await?.into_std()?;
+        let (socket, listener) = bind().await?;
         let address = socket.local_addr()?;
         let answers = Arc::new(Mutex::new(HashMap::from([(String::new(), answers)])));
         let texts = Arc::default();
@@ -35,6 +36,8 @@ impl Dns {
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
             runtime.block_on(async {
+                let listener = TcpListener::from_std(listener).expect("a listener");
+                tokio::spawn(serve_tcp(listener, records.0.clone(), Arc::clone(&records.1)));
                 tokio::spawn(serve(UdpSocket::from_std(socket).expect("a socket"), records.0, records.1));
                 stopped.await.ok();
             });
@@ -56,6 +59,40 @@ impl Dns {
     pub fn set_for(&self, name: &str, answers: Vec<Ipv4Addr>) {
         self.answers.lock().expect("not poisoned").insert(name.to_owned(), answers);
     }
+}
+
+/// Binds one port for UDP and TCP. Pebble 2.10 sends its queries over TCP.
+async fn bind() -> Result<(std::net::UdpSocket, std::net::TcpListener)> {
+    for _ in 0..100 {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        if let Ok(socket) = UdpSocket::bind(listener.local_addr()?).await {
+            return Ok((socket.into_std()?, listener.into_std()?));
+        }
+    }
+    anyhow::bail!("no port is free for both UDP and TCP")
+}
+
+async fn serve_tcp(listener: TcpListener, answers: Answers, texts: Arc<Mutex<Option<SocketAddr>>>) {
+    while let Ok((stream, _)) = listener.accept().await {
+        let addresses = answers.lock().expect("not poisoned").clone();
+        let server = *texts.lock().expect("not poisoned");
+        tokio::spawn(answer_one_query(stream, addresses, server));
+    }
+}
+
+async fn answer_one_query(
+    mut stream: TcpStream,
+    addresses: HashMap<String, Vec<Ipv4Addr>>,
+    texts: Option<SocketAddr>,
+) -> Result<()> {
+    let mut query = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut query).await?;
+
+    if let Some(reply) = reply(&query, &addresses, texts).await {
+        stream.write_u16(reply.len().try_into()?).await?;
+        stream.write_all(&reply).await?;
+    }
+    Ok(())
 }
 
 async fn serve(socket: UdpSocket, answers: Answers, texts: Arc<Mutex<Option<SocketAddr>>>) {
