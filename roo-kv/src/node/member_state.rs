@@ -16,6 +16,8 @@ pub(crate) struct MemberState {
     pub(crate) dead_after: Option<Duration>,
     /// The node is stopping for good and does not join again.
     pub(crate) leaving: AtomicBool,
+    /// The node is stopping gracefully, so it takes over no other node's vote.
+    pub(crate) is_stopping: AtomicBool,
     /// The leader said that this node is no member.
     pub(crate) excluded: AtomicBool,
     /// A person has removed this node, so it stays out until it is restarted.
@@ -39,6 +41,7 @@ impl MemberState {
         Self {
             dead_after: Some(dead_after).filter(|time| !time.is_zero()),
             leaving: AtomicBool::default(),
+            is_stopping: AtomicBool::default(),
             excluded: AtomicBool::default(),
             was_removed: AtomicBool::default(),
             is_resolving_fork: AtomicBool::default(),

@@ -105,6 +105,20 @@ pub(crate) enum Ask {
     Summary,
     /// Your [`History`], if you lead. Releases up to 0.8.0 fail the request.
     History,
+    /// The caller is stopping: give its vote to a learner, if you lead. Releases up to 0.9.0 fail the request.
+    HandOverVote,
+    /// Your [`Availability`]. Releases up to 0.9.0 fail the request.
+    Availability,
+}
+
+/// Whether a member could take over a vote or the leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Availability {
+    Available,
+    /// The member is not current yet.
+    CatchingUp,
+    /// The member is stopping, or its disk is full.
+    Unavailable,
 }
 
 /// What a node knows about its cluster.
@@ -200,6 +214,7 @@ pub(crate) enum Answer {
     Progress(Progress),
     Summary(Summary),
     History(Option<History>),
+    Availability(Availability),
 }
 
 impl Answer {

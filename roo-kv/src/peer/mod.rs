@@ -26,8 +26,9 @@ pub(crate) use levels::Levels;
 #[cfg(test)]
 pub(crate) use message::encode;
 pub(crate) use message::{
-    Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Hello, HelloAnswer, History, LeaseAnswer, Proposed,
-    ReadAnswer, Refusal, SnapshotHead, StandingForm, StreamAnswer, Summary, Timeline, TransferAnswer, VoteAsk, decode,
+    Answer, AppendAnswer, AppendForm, Ask, Availability, Envelope, GrantAnswer, Hello, HelloAnswer, History,
+    LeaseAnswer, Proposed, ReadAnswer, Refusal, SnapshotHead, StandingForm, StreamAnswer, Summary, Timeline,
+    TransferAnswer, VoteAsk, decode,
 };
 pub(crate) use names::Names;
 pub(crate) use network::Network;

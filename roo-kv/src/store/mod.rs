@@ -26,7 +26,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
-use crate::cluster::membership::Scheduler;
+use crate::cluster::membership::{Scheduler, handover};
 use crate::node::Node;
 use crate::node::backup::{BackupHeader, RestoreOptions, RestoreOutcome, RestorePolicy};
 use crate::node::disk_usage::Footprint;
@@ -249,6 +249,16 @@ impl Store {
 
     fn leave_if_unscheduled_boxed(&self) -> BoxFuture<'_, Result<bool, Error>> {
         Box::pin(self.cluster.departure.leave_if_unscheduled())
+    }
+
+    /// For a node that is about to stop: gives its vote to a current learner, if there is one, so that the other nodes keep
+    /// their quorum. The node stays a member. Takes at most four seconds.
+    pub async fn hand_over_vote(&self) {
+        self.hand_over_vote_boxed().await;
+    }
+
+    fn hand_over_vote_boxed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(handover::before_stop(&self.node, &self.cluster.membership))
     }
 
     /// How long this node has had no leader with a quorum, counted from its start at most; `None` while it is ready. No I/O.

@@ -12,6 +12,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest, VoteRequest,
 };
 
+use crate::cluster::membership::handover;
 use crate::cluster::{Cluster, fork};
 use crate::node::Node;
 use crate::peer::{
@@ -117,6 +118,8 @@ impl RpcHandler {
                 Ok(Answer::Progress(self.transfers().progress(peer)))
             }
             Ask::History => Ok(Answer::History(fork::history(&self.node))),
+            Ask::HandOverVote => Ok(Answer::Changed(self.cluster.membership.move_vote_of(peer).await)),
+            Ask::Availability => Ok(Answer::Availability(handover::availability(&self.node))),
             Ask::Hello(_) | Ask::Summary | Ask::Grant { .. } | Ask::Join { .. } => {
                 Err(unable("the request was already handled"))
             }

@@ -180,7 +180,11 @@ impl Node {
             tracing::info!("stopping: draining requests for up to {} s", drain.as_secs());
             self.proxy.shutdown(drain).await;
         };
-        tokio::join!(draining, departure::leave_if_unscheduled(&self.store));
+        let leaving = async {
+            departure::leave_if_unscheduled(&self.store).await;
+            self.store.hand_over_vote().await;
+        };
+        tokio::join!(draining, leaving);
         self.shutdown.cancel();
         self.tasks.join().await;
         if tokio::time::timeout(STORE_STOP_TIMEOUT, self.store.shutdown()).await.is_err() {

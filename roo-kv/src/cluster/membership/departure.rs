@@ -80,6 +80,7 @@ impl Departure {
 
     /// Leaves the cluster if the scheduler no longer wants this node; true if it has left.
     pub(crate) async fn leave_if_unscheduled(&self) -> Result<bool, Error> {
+        self.member_state.is_stopping.store(true, Ordering::Relaxed);
         if self.raft.members().len() < 2 || !self.is_unscheduled().await || !self.gets_a_leader().await {
             return Ok(false);
         }

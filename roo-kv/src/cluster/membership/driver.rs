@@ -59,7 +59,7 @@ enum MembershipState {
 pub(crate) struct MembershipManager {
     pub(super) raft: RaftHandle,
     lifecycle: Arc<Lifecycle>,
-    links: Arc<Links>,
+    pub(super) links: Arc<Links>,
     pub(super) own_address: Arc<OwnAddress>,
     pub(super) book: Arc<AddressBook>,
     pub(super) stalls: Arc<Stalls>,
@@ -91,8 +91,8 @@ impl MembershipManager {
 
     /// For the leader, before it adds a new node: a voter that is down now gives its vote to a learner without the usual grace.
     ///
-    /// When machines are replaced one by one, the next old machine stops as soon as the new one is ready. A rolling restart
-    /// adds no node, so it moves no vote.
+    /// When machines are replaced one by one, the next old machine stops as soon as the new one is ready. A machine that is
+    /// killed, or that stops while there is no learner, has not [handed its vote over](super::handover).
     pub(crate) async fn prepare_join(&self) {
         let asked = Instant::now();
         let voter_ids: BTreeSet<u64> = self.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
@@ -147,6 +147,11 @@ impl MembershipManager {
         self.changing.try_lock().is_err()
     }
 
+    /// Keeps other changes from beginning. `None` while a change is unfinished.
+    pub(super) fn lock_if_stable(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        self.changing.try_lock().ok().filter(|_| matches!(self.membership_state(), MembershipState::Stable))
+    }
+
     fn membership_state(&self) -> MembershipState {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -189,7 +194,11 @@ impl MembershipManager {
         if matches!(step, Step::HandOver { .. }) {
             return Ok(());
         }
-        let voters = step.voters_after(facts);
+        self.confirm_quorum(facts, step.voters_after(facts)).await
+    }
+
+    /// Whether a majority of `voters` answers right now.
+    pub(super) async fn confirm_quorum(&self, facts: &Facts, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let mut others = self.raft.members();
         let stalls = |id: &NodeId| facts.members.get(id).is_some_and(|member| member.stall.is_some());
         others.retain(|id, _| *id != self.raft.id() && voters.contains(id) && !stalls(id));
@@ -220,7 +229,7 @@ impl MembershipManager {
     }
 
     /// Takes a step; true if it is done.
-    async fn take(&self, facts: &Facts, step: &Step) -> bool {
+    pub(super) async fn take(&self, facts: &Facts, step: &Step) -> bool {
         let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|id| id.0).collect::<BTreeSet<u64>>();
         let is_voter = |id: &NodeId| facts.members.get(id).is_some_and(|member| member.voter);
         let hold = |nodes: &BTreeSet<NodeId>, held: bool| {

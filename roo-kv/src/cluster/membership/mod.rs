@@ -13,6 +13,7 @@
 mod departure;
 mod driver;
 mod facts;
+pub(crate) mod handover;
 mod plan;
 mod policy;
 pub(crate) mod rescue;
