@@ -132,8 +132,9 @@ impl Diagnostics {
         }
 
         // A rescued copy takes nothing from this cluster, and a node that yields to a rescue restarts by itself.
-        let mut others = node.handshake.foreign_clusters().into_iter().filter(|other| !other.meeting.is_rescue);
-        others.find_map(|other| {
+        let mut others = node.handshake.foreign_clusters();
+        others.retain(|other| !other.meeting.is_rescue || (lacks_quorum && other.is_refused_rescue_of_peers()));
+        others.into_iter().find_map(|other| {
             let conflict = Conflict { own: node.summary(), other };
             if conflict.is_empty_side() {
                 Some("it holds no user data, and its peers belong to another cluster that does")
@@ -173,6 +174,6 @@ fn other_secret_wait(node: &Node, status: &Status) -> Option<Wait> {
     Some(Wait::new(
         format!("a leader: the voters at {} are up, but have another secret than this node", addresses.join(", ")),
         "give all nodes the same secret (ROO_SECRET or ROO_SECRET_FILE); after a rotation, that is the new one. If these \
-         addresses now belong to other machines, follow \"Recover from quorum loss\" in the manual",
+         addresses now belong to other machines, follow \"Recover from quorum loss\" in docs/how-to/manage-nodes.md",
     ))
 }

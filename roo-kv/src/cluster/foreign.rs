@@ -5,6 +5,9 @@
 //! - Its cluster has [worked](crate::raft::Activity) after the rescue was run.
 //! - The node on which the rescue was run is still a member of this cluster, so the rescue ran on a copy of that node.
 //!
+//! A clock that was set since makes earlier work seem to follow the rescue. So work does not count if its
+//! [position](crate::raft::Position) in the log shows that the rescued node took part in it.
+//!
 //! Other members may know more than this node, so it asks them for [`EVIDENCE_WAIT`] first. Both clusters then report
 //! each other, and a person chooses.
 
@@ -44,6 +47,15 @@ enum Objection {
     Copy(NodeId),
 }
 
+/// What a node of another cluster has reported.
+#[derive(Default)]
+struct Report {
+    /// The rescues that led to its cluster, by this machine's clock.
+    rescues: Vec<RescueRecord>,
+    /// How far its clock is from this machine's.
+    clock_difference: Duration,
+}
+
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
     node.lifecycle.stop.run_until_cancelled(follow_meetings(&node)).await;
@@ -53,9 +65,9 @@ async fn follow_meetings(node: &Node) {
     loop {
         node.handshake.foreign.met().await;
         for foreign in node.handshake.foreign.list() {
-            let Some(rescues) = request_summary(node, &foreign.meeting).await else { continue };
+            let Some(report) = request_summary(node, &foreign.meeting).await else { continue };
             if foreign.is_open_rescue() {
-                decide(node, &foreign.meeting, &rescues).await;
+                decide(node, &foreign.meeting, &report).await;
             }
         }
         // Whether this node is outdated may have changed, and the health check waits for the status.
@@ -64,17 +76,18 @@ async fn follow_meetings(node: &Node) {
     }
 }
 
-/// Stores the summary of the other cluster. Returns the rescues that it knows of, or `None` if it does not answer.
-async fn request_summary(node: &Node, meeting: &Meeting) -> Option<Vec<RescueRecord>> {
+/// Stores the summary of the other cluster. Returns `None` if it does not answer.
+async fn request_summary(node: &Node, meeting: &Meeting) -> Option<Report> {
     let expected = meeting.node?;
     match node.links.ask_address(&meeting.address, Ask::Summary, SUMMARY_TIMEOUT).await {
         Ok((_, Answer::Summary(summary))) if summary.cluster == Some(meeting.cluster) => {
             let rescues = summary.timeline.own_rescues();
+            let clock_difference = Duration::from_millis(summary.timeline.now.abs_diff(wall_clock_ms()));
             node.handshake.foreign.set_summary(meeting.cluster, summary);
-            Some(rescues)
+            Some(Report { rescues, clock_difference })
         }
         // Releases up to 0.8.0 do not know the request.
-        Err(LinkError::Refused(_)) => Some(Vec::new()),
+        Err(LinkError::Refused(_)) => Some(Report::default()),
         _ => {
             tracing::debug!(node = %expected, address = meeting.address, "a node of another cluster sent no summary");
             None
@@ -82,21 +95,24 @@ async fn request_summary(node: &Node, meeting: &Meeting) -> Option<Vec<RescueRec
     }
 }
 
-async fn decide(node: &Node, meeting: &Meeting, rescues: &[RescueRecord]) {
+async fn decide(node: &Node, meeting: &Meeting, report: &Report) {
     let (Some(own), Some(peer)) = (node.identity.cluster(), meeting.node) else { return };
-    let recorded = rescues.iter().find(|rescue| rescue.former == own).copied();
+    let recorded = report.rescues.iter().find(|rescue| rescue.former == own).copied();
     // Releases up to 0.8.0 do not record a rescue. A cluster that has worked just now keeps its data then.
     let just_now = wall_clock_ms().saturating_sub(ORDINARY_START.as_secs() * 1000);
-    let rescue = recorded.unwrap_or(RescueRecord { former: own, node: peer, at: just_now });
+    let rescue = recorded.unwrap_or(RescueRecord { former: own, node: peer, at: just_now, position: None });
 
-    let Some(objection) = wait_for_objection(node, rescue).await else {
+    let Some(objection) = wait_for_objection(node, rescue, report.clock_difference).await else {
         return yield_to(node, own, peer, meeting).await;
     };
     // The objection must outlast a restart and the copy's original, but must not count against a later rescue.
     let after_rescue = wall_clock_ms().min(rescue.at + EVIDENCE_WAIT.as_secs() * 1000);
-    node.activity.learn(ActivityTimes { written: None, worked: Some(after_rescue) });
-    node.handshake.foreign.refuse_rescue(meeting.cluster);
+    let position = rescue.position.map(|position| position.after(ORDINARY_START));
+    node.activity.learn(ActivityTimes { written: None, worked: Some(after_rescue), position });
     node.lifecycle.holds_writes.store(false, Ordering::Relaxed);
+
+    let is_copy = matches!(objection, Objection::Copy(_)) || ask_members(node, own).await.contains(&rescue.node);
+    node.handshake.foreign.refuse_rescue(meeting.cluster, is_copy);
     tracing::error!(
         address = meeting.address, other = %meeting.cluster, %own,
         "a peer was rescued from this cluster, but {objection}; both clusters keep their data. Follow `roo doctor` to \
@@ -104,7 +120,7 @@ async fn decide(node: &Node, meeting: &Meeting, rescues: &[RescueRecord]) {
     );
 }
 
-async fn wait_for_objection(node: &Node, rescue: RescueRecord) -> Option<Objection> {
+async fn wait_for_objection(node: &Node, rescue: RescueRecord, clock_difference: Duration) -> Option<Objection> {
     if rescue.node == node.id() {
         return Some(Objection::Copy(rescue.node));
     }
@@ -112,7 +128,7 @@ async fn wait_for_objection(node: &Node, rescue: RescueRecord) -> Option<Objecti
     let began = Instant::now();
     let mut rounds = 0;
     loop {
-        if node.activity.times().worked > Some(rescue.at) {
+        if node.activity.times().worked > Some(rescue.at) && !has_seen_all_work(node, rescue, clock_difference) {
             return Some(Objection::WorkedOn);
         }
         if rounds >= EVIDENCE_ROUNDS_MIN && began.elapsed() >= EVIDENCE_WAIT {
@@ -126,6 +142,19 @@ async fn wait_for_objection(node: &Node, rescue: RescueRecord) -> Option<Objecti
         rounds += 1;
         sleep(EVIDENCE_PAUSE).await;
     }
+}
+
+/// Whether the rescued node took part in all known work of this cluster, whatever the stored times say.
+fn has_seen_all_work(node: &Node, rescue: RescueRecord, clock_difference: Duration) -> bool {
+    let (Some(work), Some(rescued)) = (node.activity.times().position, rescue.position) else { return false };
+    let rescue_age = Duration::from_millis(wall_clock_ms().saturating_sub(rescue.at));
+    if node.activity.has_seen_work_within(rescue_age) {
+        return false;
+    }
+
+    // Nodes that return from snapshots write under old terms again, so an earlier term does not overrule clocks that agree.
+    let has_same_leader = work.entry.term == rescued.entry.term && work.entry.node == rescued.entry.node;
+    (has_same_leader || clock_difference > ORDINARY_START) && work < rescued.after(ORDINARY_START)
 }
 
 /// Learns the activity that the other members know of. Returns the members that still belong to the cluster `own`.

@@ -39,12 +39,21 @@ pub(crate) struct ForeignCluster {
     pub(crate) summary: Option<Summary>,
     /// The other cluster is a rescue of this node's cluster, which keeps its data.
     pub(crate) is_refused: bool,
+    /// The rescue ran on a copy of a node that is still in this node's cluster.
+    is_copy: bool,
+    /// This node has dialled a member or a configured peer, and the other cluster has answered.
+    is_at_peer_address: bool,
 }
 
 impl ForeignCluster {
     /// Whether this node may still set its data aside and join that cluster.
     pub(crate) fn is_open_rescue(&self) -> bool {
         self.meeting.is_rescue && !self.is_refused
+    }
+
+    /// Whether peers of this node have moved to this rescued cluster. A copy for staging runs at another address.
+    pub(crate) fn is_refused_rescue_of_peers(&self) -> bool {
+        self.is_refused && self.is_at_peer_address && !self.is_copy
     }
 }
 
@@ -78,7 +87,17 @@ impl ForeignClusters {
             known.meeting = Meeting { is_rescue, node: meeting.node.or(known.meeting.node), ..meeting };
             known.met_at = met_at;
         } else if state.clusters.len() < CLUSTERS_MAX {
-            state.clusters.insert(cluster, ForeignCluster { meeting, met_at, summary: None, is_refused: false });
+            state.clusters.insert(
+                cluster,
+                ForeignCluster {
+                    meeting,
+                    met_at,
+                    summary: None,
+                    is_refused: false,
+                    is_copy: false,
+                    is_at_peer_address: false,
+                },
+            );
         }
         self.met.notify_one();
         state.logged.len() < CLUSTERS_MAX && state.logged.insert(cluster)
@@ -100,9 +119,16 @@ impl ForeignClusters {
         }
     }
 
-    pub(crate) fn refuse_rescue(&self, cluster: ClusterId) {
+    pub(crate) fn set_at_peer_address(&self, cluster: ClusterId) {
+        if let Some(known) = self.state.lock().clusters.get_mut(&cluster) {
+            known.is_at_peer_address = true;
+        }
+    }
+
+    pub(crate) fn refuse_rescue(&self, cluster: ClusterId, is_copy: bool) {
         if let Some(known) = self.state.lock().clusters.get_mut(&cluster) {
             known.is_refused = true;
+            known.is_copy = is_copy;
         }
     }
 

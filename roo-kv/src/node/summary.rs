@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Node;
-use crate::peer::identity::RescueRecord;
+use crate::peer::identity::{RescueRecord, RescuesForm};
 use crate::peer::{Summary, Timeline};
 use crate::raft::ActivityTimes;
 use crate::runtime::wall_clock_ms;
@@ -14,7 +14,9 @@ const ADDRESSES_MAX: usize = 7;
 
 impl Node {
     pub(crate) fn timeline(&self) -> Timeline {
-        Timeline { now: wall_clock_ms(), activity: self.activity.times(), rescues: self.identity.rescues() }
+        let activity = self.activity.times();
+        let rescues = RescuesForm::new(&self.identity.rescues());
+        Timeline { now: wall_clock_ms(), activity, rescues, position: activity.position }
     }
 
     pub(crate) fn summary(&self) -> Summary {
@@ -69,13 +71,14 @@ impl Timeline {
         ActivityTimes {
             written: self.activity.written.map(|time| self.convert(time, asked)),
             worked: self.activity.worked.map(|time| self.convert(time, asked)),
+            position: self.position,
         }
     }
 
     /// The rescues by this machine's clock, for a timeline that has just arrived.
     pub(crate) fn own_rescues(&self) -> Vec<RescueRecord> {
         let now = wall_clock_ms();
-        self.rescues.iter().map(|rescue| RescueRecord { at: self.convert(rescue.at, now), ..*rescue }).collect()
+        self.rescues.records().map(|rescue| RescueRecord { at: self.convert(rescue.at, now), ..rescue }).collect()
     }
 
     fn convert(&self, time: u64, own_now: u64) -> u64 {
@@ -86,11 +89,31 @@ impl Timeline {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::Position;
+    use crate::types::id::{ClusterId, NodeId};
+    use crate::types::log::LogIdForm;
 
     #[test]
     fn the_clocks_of_two_machines_need_not_agree() {
-        let activity = ActivityTimes { written: Some(1000), worked: None };
-        let timeline = Timeline { now: 1300, activity, rescues: Vec::new() };
-        assert_eq!(timeline.own_activity(90_300), ActivityTimes { written: Some(90_000), worked: None });
+        let activity = ActivityTimes { written: Some(1000), worked: None, position: None };
+        let timeline = Timeline { now: 1300, activity, rescues: RescuesForm::default(), position: None };
+        assert_eq!(timeline.own_activity(90_300), ActivityTimes { written: Some(90_000), ..activity });
+    }
+
+    #[test]
+    fn release_0_9_and_this_release_read_each_others_timelines() -> postcard::Result<()> {
+        type TimelineOf09 = (u64, [Option<u64>; 2], Vec<(ClusterId, NodeId, u64)>);
+        let old: TimelineOf09 = (9, [Some(1), Some(2)], vec![(ClusterId(3), NodeId(4), 5)]);
+        let rescue = RescueRecord { former: ClusterId(3), node: NodeId(4), at: 5, position: None };
+
+        let received: Timeline = postcard::from_bytes(&postcard::to_stdvec(&old)?)?;
+        assert_eq!(received.position, None);
+        assert!(received.rescues.records().eq([rescue]));
+
+        let position = Some(Position { entry: LogIdForm::default(), idle_seconds: 6 });
+        let rescues = RescuesForm::new(&[RescueRecord { position, ..rescue }]);
+        let sent = postcard::to_stdvec(&Timeline { rescues, position, ..received })?;
+        assert_eq!(postcard::from_bytes::<TimelineOf09>(&sent)?, old);
+        Ok(())
     }
 }

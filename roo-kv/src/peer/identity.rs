@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 
 use crate::disk::{Disk, RealDisk, atomic_file};
+use crate::raft::Position;
 use crate::runtime::{random, wall_clock_ms};
+use crate::types::appended;
 use crate::types::error::StartError;
 use crate::types::id::{ClusterId, NodeId};
 use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
@@ -72,6 +74,30 @@ pub(crate) struct RescueRecord {
     pub(crate) node: NodeId,
     /// When it was run, in milliseconds since 1970.
     pub(crate) at: u64,
+    /// How much of the former cluster's history the node had. Unknown if a release up to 0.9.0 ran the rescue.
+    #[serde(skip)]
+    pub(crate) position: Option<Position>,
+}
+
+/// A list of rescues in a file or a message. The positions follow the list, where releases up to 0.9.0 ignore them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RescuesForm {
+    records: Vec<RescueRecord>,
+    #[serde(deserialize_with = "appended::or_default")]
+    positions: BTreeMap<ClusterId, Position>,
+}
+
+impl RescuesForm {
+    pub(crate) fn new(records: &[RescueRecord]) -> Self {
+        let positions = records.iter().filter_map(|rescue| Some((rescue.former, rescue.position?))).collect();
+        Self { records: records.to_vec(), positions }
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = RescueRecord> {
+        self.records
+            .iter()
+            .map(|rescue| RescueRecord { position: self.positions.get(&rescue.former).copied(), ..*rescue })
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -127,17 +153,18 @@ impl Identity {
         let path = dir.join(STANDING_FILE);
         let record: Record =
             atomic_file::read(&*disk, &path, STANDING_VERSION).map_err(|e| unusable(&path, e))?.unwrap_or_default();
-        let rescues = atomic_file::read(&*disk, &dir.join(RESCUES_FILE), RESCUES_VERSION).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read the file `rescues` in the data directory; continuing without it");
-            None
-        });
+        let rescues: Option<RescuesForm> = atomic_file::read(&*disk, &dir.join(RESCUES_FILE), RESCUES_VERSION)
+            .unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the file `rescues` in the data directory; continuing without it");
+                None
+            });
         let identity = Self {
             node: NodeId(node),
             disk,
             path,
             marked_level: AtomicU8::new(level),
             record: Mutex::new(record),
-            rescues: Mutex::new(rescues.unwrap_or_default()),
+            rescues: Mutex::new(rescues.iter().flat_map(RescuesForm::records).collect()),
             changing: Mutex::new(()),
             joining: Mutex::new(None),
         };
@@ -327,7 +354,12 @@ impl Identity {
         let mut all = self.rescues();
         all.extend(rescues.iter().filter(|rescue| self.lacks_rescues(&[**rescue])));
         all.drain(..all.len().saturating_sub(FORMER_MAX));
-        atomic_file::write(&*self.disk, &self.path.with_file_name(RESCUES_FILE), RESCUES_VERSION, &all)?;
+        atomic_file::write(
+            &*self.disk,
+            &self.path.with_file_name(RESCUES_FILE),
+            RESCUES_VERSION,
+            &RescuesForm::new(&all),
+        )?;
         *self.rescues.lock().unwrap_or_else(PoisonError::into_inner) = all;
         Ok(())
     }
@@ -362,9 +394,9 @@ impl Identity {
     }
 
     /// The cluster goes on as another one, with this node alone, from the next start on. Blocks on the disk.
-    pub(crate) fn begin_rescue(&self) -> io::Result<Option<ClusterId>> {
+    pub(crate) fn begin_rescue(&self, position: Option<Position>) -> io::Result<Option<ClusterId>> {
         let Some(former) = self.cluster() else { return Ok(None) };
-        self.learn_rescues(&[RescueRecord { former, node: self.node, at: wall_clock_ms() }])?;
+        self.learn_rescues(&[RescueRecord { former, node: self.node, at: wall_clock_ms(), position }])?;
 
         let cluster = ClusterId(random()?);
         let after = self.change_record(|record| {
@@ -531,10 +563,10 @@ mod tests {
     fn a_rescue_gives_the_cluster_a_new_identity_and_keeps_the_old_one_in_mind() {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::load_or_create(Arc::new(RealDisk), dir.path()).unwrap();
-        assert_eq!(identity.begin_rescue().unwrap(), None, "there is nothing to rescue");
+        assert_eq!(identity.begin_rescue(None).unwrap(), None, "there is nothing to rescue");
         identity.expect_to_join(X);
         assert!(identity.admit(X).unwrap());
-        let rescued = identity.begin_rescue().unwrap().unwrap();
+        let rescued = identity.begin_rescue(None).unwrap().unwrap();
         assert_ne!(rescued, X);
 
         let again = Identity::load_or_create(Arc::new(RealDisk), dir.path()).unwrap();

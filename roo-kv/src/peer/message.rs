@@ -7,10 +7,11 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::peer::identity::{RescueRecord, Standing};
-use crate::raft::ActivityTimes;
+use crate::peer::identity::{RescuesForm, Standing};
+use crate::raft::{ActivityTimes, Position};
 use crate::snapshot::SnapshotId;
 use crate::state::Lineage;
+use crate::types::appended;
 use crate::types::call::CallError;
 use crate::types::command::{Reply, Request};
 use crate::types::id::{ClusterId, LeaseId, NodeId, Revision};
@@ -139,11 +140,16 @@ pub(crate) struct Summary {
 }
 
 /// When a cluster was active and when it was rescued, in milliseconds since 1970 by the sender's clock.
+///
+/// It ends in [`appended`] fields, so only such fields may follow it in a message.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Timeline {
     pub(crate) now: u64,
     pub(crate) activity: ActivityTimes,
-    pub(crate) rescues: Vec<RescueRecord>,
+    pub(crate) rescues: RescuesForm,
+    /// The position of `activity`.
+    #[serde(deserialize_with = "appended::or_default")]
+    pub(crate) position: Option<Position>,
 }
 
 /// What a follower compares its own history with.

@@ -7,7 +7,7 @@
 //! invalid proves nothing.
 //!
 //! ```text
-//! CRC-32 of the rest (4, little endian) | version (1) | `ActivityTimes` in postcard | zeros
+//! CRC-32 of the rest (4, little endian) | version (1) | `ActivityTimes` and its `position` in postcard | zeros
 //! ```
 
 use std::io;
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use crate::disk::{Disk, File};
 use crate::runtime::wall_clock_ms;
 use crate::types::event::Event;
+use crate::types::log::LogIdForm;
 
 pub(crate) const ACTIVITY_FILE: &str = "activity";
 const VERSION: u8 = 1;
@@ -42,6 +43,31 @@ const SAVE_INTERVAL_MS: u64 = 100;
 pub(crate) struct ActivityTimes {
     pub(crate) written: Option<u64>,
     pub(crate) worked: Option<u64>,
+    /// The moment `worked` without a clock. Releases up to 0.9.0 lack it, so files and messages have it at their end.
+    #[serde(skip)]
+    pub(crate) position: Option<Position>,
+}
+
+impl ActivityTimes {
+    fn lacks_position(&self) -> bool {
+        self.worked.is_some() && self.position.is_none()
+    }
+}
+
+/// A moment in a cluster's history that depends on no wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Position {
+    /// The last log entry at that moment.
+    pub(crate) entry: LogIdForm,
+    /// How long the cluster had kept its quorum since that entry.
+    pub(crate) idle_seconds: u64,
+}
+
+impl Position {
+    /// The moment at which the cluster has been idle for `duration` longer.
+    pub(crate) fn after(self, duration: Duration) -> Self {
+        Self { idle_seconds: self.idle_seconds.saturating_add(duration.as_secs()), ..self }
+    }
 }
 
 /// An uninterrupted quorum: its first and its latest confirmation.
@@ -56,6 +82,17 @@ struct State {
     times: ActivityTimes,
     saved: ActivityTimes,
     quorum: Option<QuorumPeriod>,
+    /// The last applied entry, and the first confirmation of the present quorum after it.
+    idle_since: Option<(LogIdForm, Instant)>,
+    /// When this process last saw the cluster work.
+    seen_working: Option<Instant>,
+}
+
+impl State {
+    /// The latest known position at which `entry` was the last entry.
+    fn position_at(&self, entry: LogIdForm) -> Position {
+        self.times.position.filter(|known| known.entry == entry).unwrap_or(Position { entry, idle_seconds: 0 })
+    }
 }
 
 /// Records the activity of this node's cluster.
@@ -74,12 +111,22 @@ impl Activity {
             .inspect_err(|error| tracing::warn!(%error, "cannot open the file `activity` in the data directory"))
             .ok();
         let times = file.as_deref().and_then(read).unwrap_or_default();
-        let state = State { times, saved: times, quorum: None };
+        let state = State { times, saved: times, ..State::default() };
         Self { file, is_negligible, state: Mutex::new(state), needs_sync: AtomicBool::new(false) }
     }
 
     pub(crate) fn times(&self) -> ActivityTimes {
         self.state.lock().times
+    }
+
+    /// The position of a node whose log ends with `last`.
+    pub(crate) fn position_at(&self, last: LogIdForm) -> Position {
+        self.state.lock().position_at(last)
+    }
+
+    /// Whether this process has seen the cluster work within `period`, by the monotonic clock.
+    pub(crate) fn has_seen_work_within(&self, period: Duration) -> bool {
+        self.state.lock().seen_working.is_some_and(|at| at.elapsed() < period)
     }
 
     /// Whether a key holds a user's data, which Roo cannot write again by itself.
@@ -91,7 +138,7 @@ impl Activity {
     /// has put the entries into the log.
     ///
     /// Entries that a node replays at its start, or receives while it catches up, may be of any age and do not count.
-    pub(crate) fn record_applied(&self, events: Option<&[Event]>, is_proposer: bool) {
+    pub(crate) fn record_applied(&self, events: Option<&[Event]>, applied: Option<LogIdForm>, is_proposer: bool) {
         if !events.is_none_or(|events| events.iter().any(|event| self.is_user_write(event))) {
             return;
         }
@@ -103,7 +150,9 @@ impl Activity {
         }
 
         let now = wall_clock_ms();
-        state.times = ActivityTimes { written: Some(now), worked: Some(now) };
+        let position = applied.map(|entry| state.position_at(entry));
+        state.times = ActivityTimes { written: Some(now), worked: Some(now), position };
+        state.seen_working = Some(Instant::now());
         if state.saved.written.is_none_or(|saved| saved.abs_diff(now) >= SAVE_INTERVAL_MS) {
             self.save(&mut state);
         }
@@ -121,7 +170,7 @@ impl Activity {
     }
 
     /// Records that the cluster had a quorum at `confirmed`.
-    pub(crate) fn record_quorum(&self, confirmed: Instant, has_peers: bool) {
+    pub(crate) fn record_quorum(&self, confirmed: Instant, applied: Option<LogIdForm>, has_peers: bool) {
         let mut state = self.state.lock();
         let period = match state.quorum {
             Some(QuorumPeriod { first, latest }) if confirmed.duration_since(latest) < QUORUM_GAP_MAX => {
@@ -131,9 +180,17 @@ impl Activity {
         };
         state.quorum = Some(period);
 
+        let still_idle = state.idle_since.filter(|(entry, since)| Some(*entry) == applied && *since >= period.first);
+        state.idle_since = still_idle.or(applied.map(|entry| (entry, period.latest)));
+
         if period.latest - period.first >= ORDINARY_START {
             let age = u64::try_from(period.latest.elapsed().as_millis()).unwrap_or(u64::MAX);
             state.times.worked = Some(wall_clock_ms().saturating_sub(age));
+            state.times.position = state.idle_since.map(|(entry, since)| {
+                let idle_seconds = period.latest.duration_since(since).as_secs();
+                state.position_at(entry).max(Position { entry, idle_seconds })
+            });
+            state.seen_working = Some(period.latest);
         }
         // An idle single node leaves its disk alone. Any rescue of its cluster runs on a copy of that node.
         if has_peers || state.times.written != state.saved.written {
@@ -149,6 +206,10 @@ impl Activity {
         if times.written > known {
             state.times.written = times.written;
         }
+
+        // Work without a position may be later than any known position.
+        let is_known = !state.times.lacks_position() && !times.lacks_position();
+        state.times.position = state.times.position.max(times.position).filter(|_| is_known);
         state.times.worked = state.times.worked.max(times.worked);
         self.save(&mut state);
     }
@@ -195,13 +256,14 @@ fn read(file: &dyn File) -> Option<ActivityTimes> {
     let bytes = file.read_all().ok()?;
     let (crc, rest) = bytes.get(..FILE_BYTES)?.split_first_chunk::<4>()?;
     let body = rest.strip_prefix(&[VERSION]).filter(|_| u32::from_le_bytes(*crc) == crc32fast::hash(rest))?;
-    postcard::from_bytes(body).ok()
+    let (times, position) = postcard::from_bytes(body).ok()?;
+    Some(ActivityTimes { position, ..times })
 }
 
 fn write(file: &dyn File, times: ActivityTimes) -> io::Result<()> {
     let mut bytes = [0; FILE_BYTES];
     bytes[4] = VERSION;
-    postcard::to_slice(&times, &mut bytes[5..]).map_err(io::Error::other)?;
+    postcard::to_slice(&(times, times.position), &mut bytes[5..]).map_err(io::Error::other)?;
     let crc = crc32fast::hash(&bytes[4..]);
     bytes[..4].copy_from_slice(&crc.to_le_bytes());
     file.write_all_at(&bytes, 0)
@@ -229,12 +291,12 @@ mod tests {
     async fn only_a_new_write_of_a_user_counts() {
         let disk = SimulatedDisk::new();
         let activity = open(&disk);
-        activity.record_applied(Some(&[put("own", None), put("instance", Some(LeaseId(1)))]), true);
-        activity.record_applied(Some(&[put("replayed", None)]), false);
+        activity.record_applied(Some(&[put("own", None), put("instance", Some(LeaseId(1)))]), None, true);
+        activity.record_applied(Some(&[put("replayed", None)]), None, false);
         assert_eq!(activity.times(), ActivityTimes::default());
 
-        activity.record_quorum(Instant::now(), true);
-        activity.record_applied(Some(&[put("route", None)]), false);
+        activity.record_quorum(Instant::now(), None, true);
+        activity.record_applied(Some(&[put("route", None)]), None, false);
         assert!(open(&disk).times().written.is_some());
     }
 
@@ -243,11 +305,25 @@ mod tests {
         let disk = SimulatedDisk::new();
         let activity = open(&disk);
         for pause in [[1; 14].as_slice(), &[5], &[1; 15]].concat() {
-            activity.record_quorum(Instant::now(), true);
+            activity.record_quorum(Instant::now(), None, true);
             assert_eq!(activity.times().worked, None);
             tokio::time::advance(Duration::from_secs(pause)).await;
         }
-        activity.record_quorum(Instant::now(), true);
+        activity.record_quorum(Instant::now(), None, true);
         assert!(open(&disk).times().worked.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_that_an_older_release_reports_makes_the_position_unknown() {
+        let disk = SimulatedDisk::new();
+        let activity = open(&disk);
+        let entry = LogIdForm { term: u64::MAX, node: u64::MAX, index: u64::MAX };
+        activity.record_applied(Some(&[put("route", None)]), Some(entry), true);
+        let known = open(&disk).times();
+        assert_eq!(known.position, Some(Position { entry, idle_seconds: 0 }));
+
+        activity.learn(ActivityTimes { position: None, ..known });
+        activity.learn(known);
+        assert_eq!(open(&disk).times().position, None);
     }
 }

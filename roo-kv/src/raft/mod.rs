@@ -7,7 +7,7 @@ mod form;
 mod log_store;
 mod state_machine;
 
-pub(crate) use activity::{ACTIVITY_FILE, Activity, ActivityTimes, ORDINARY_START};
+pub(crate) use activity::{ACTIVITY_FILE, Activity, ActivityTimes, ORDINARY_START, Position};
 pub(crate) use log_store::{LogStore, Room};
 pub(crate) use state_machine::{Machine, announced};
 

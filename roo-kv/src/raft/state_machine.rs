@@ -109,7 +109,7 @@ fn apply_entries(
         all_replies.push(replies);
     }
     let (records, meta) = applier.finish()?;
-    activity.record_applied(events.as_deref(), is_proposer);
+    activity.record_applied(events.as_deref(), meta.applied, is_proposer);
     Ok((all_replies, view.commit(records, meta, events)))
 }
 

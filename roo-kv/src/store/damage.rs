@@ -68,7 +68,7 @@ impl LogCheck<'_> {
                 } else if files.contains(&accept) {
                     tracing::warn!(path = %path.display(), fault, "the log is damaged; continuing with the data that is left");
                     // A rescue also keeps the revisions of lost writes from being used again.
-                    self.identity.begin_rescue().map_err(unusable)?;
+                    self.identity.begin_rescue(None).map_err(unusable)?;
                 } else {
                     let fault = format!(
                         "{fault}. Acknowledged writes may be lost. To start with the data that is left, create the empty \

@@ -73,7 +73,7 @@ async fn catch_up(node: &Node) -> Option<()> {
     apply_read_index(node).await?;
     node.freshness.record_applied(requested);
     let has_peers = node.lifecycle.status.borrow().members.len() > 1;
-    node.activity.record_quorum(requested, has_peers);
+    node.activity.record_quorum(requested, node.view.state().meta.applied, has_peers);
     Some(())
 }
 

@@ -1,5 +1,6 @@
 //! The data types that all layers share: identifiers, keys, transactions, commands, events and errors.
 
+pub(crate) mod appended;
 pub(crate) mod call;
 pub(crate) mod command;
 pub(crate) mod error;

@@ -345,10 +345,24 @@ impl Former {
             let known = self.node.book.node_at(target).is_some_and(|id| self.node.book.is_reachable(id));
             !known && !self.targets.is_own(target, &self.node.own_address)
         });
-        let unknown = unknown.cloned().collect();
-        self.greet(unknown).await;
+        let unknown = unknown.cloned().chain(self.possibly_rescued_members()).collect();
+        for (.., standing) in self.greet(unknown).await {
+            if let StandingForm::Member { cluster } = standing {
+                self.node.handshake.foreign.set_at_peer_address(cluster);
+            }
+        }
         self.give_way(&targets).await;
         self.keep_membership(&targets).await;
+    }
+
+    /// The addresses of the unreachable members, if this node has refused a rescue.
+    fn possibly_rescued_members(&self) -> Vec<String> {
+        if !self.node.handshake.foreign.list().iter().any(|foreign| foreign.is_refused) {
+            return Vec::new();
+        }
+        let mut members = self.node.raft.members();
+        members.retain(|id, _| *id != self.node.id() && !self.node.book.is_reachable(*id));
+        members.into_values().map(|peer| peer.address).collect()
     }
 
     /// Asks the leader whether this node still is a member, and to be taken in again if it is not.

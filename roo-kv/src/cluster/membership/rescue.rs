@@ -31,7 +31,7 @@ use crate::node::{Ending, Lifecycle, Node, RaftHandle};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::{Errand, Identity};
 use crate::peer::{Answer, Ask, Links};
-use crate::raft::{LogEntry, LogId, LogStore, Membership, Types, Vote};
+use crate::raft::{Activity, LogEntry, LogId, LogStore, Membership, Types, Vote};
 use crate::runtime::{blocking, random};
 use crate::types::command::{Command, Request, Requests};
 use crate::types::error::{Error, RescueError};
@@ -98,6 +98,7 @@ pub(crate) struct Rescuer {
     links: Arc<Links>,
     book: Arc<AddressBook>,
     log: LogStore,
+    activity: Arc<Activity>,
 }
 
 impl Rescuer {
@@ -109,6 +110,7 @@ impl Rescuer {
             links: Arc::clone(&node.links),
             book: Arc::clone(&node.book),
             log: node.log.clone(),
+            activity: Arc::clone(&node.activity),
         }
     }
 
@@ -128,7 +130,9 @@ impl Rescuer {
         }
 
         let identity = Arc::clone(&self.identity);
-        let begun = blocking(move || identity.begin_rescue()).await;
+        let last = self.log.bounds().1.filter(|_| !self.log.is_damaged());
+        let position = last.map(|last| self.activity.position_at(last));
+        let begun = blocking(move || identity.begin_rescue(position)).await;
         let cluster = begun
             .map_err(|error| Error::Failed { reason: format!("cannot write to the data directory: {error}") })?
             .ok_or(RescueError::NoMember)?;
