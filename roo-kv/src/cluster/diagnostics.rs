@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::attest::Orchestrator;
 use super::conflict::{Conflict, Dispensable};
 use crate::node::Node;
+use crate::node::diverged::{DivergedPeer, Side};
 use crate::types::status::{Phase, Status};
 use crate::types::wait::{DEFAULT_PROGRAM, Installation, Wait};
 
@@ -59,16 +60,51 @@ impl Diagnostics {
     pub(crate) fn wait(&self, node: &Node) -> Option<Wait> {
         let status = node.lifecycle.status.borrow().clone();
         let wait = match &status.phase {
-            Phase::Forming { .. } => {
-                other_secret_wait(node, &status).unwrap_or_else(|| node.member_state.reported_wait())
-            }
+            Phase::Forming { .. } => self
+                .diverged_wait(node)
+                .or_else(|| other_secret_wait(node, &status))
+                .unwrap_or_else(|| node.member_state.reported_wait()),
             Phase::NoLeader => self
-                .foreign_cluster_wait(node, &status)
+                .diverged_wait(node)
+                .or_else(|| self.foreign_cluster_wait(node, &status))
                 .or_else(|| other_secret_wait(node, &status))
                 .or_else(|| status.quorum_wait())?,
             Phase::Ready | Phase::Failed { .. } => return None,
         };
         Some(wait.for_program(&self.installation(None).program))
+    }
+
+    fn diverged_wait(&self, node: &Node) -> Option<Wait> {
+        node.diverged.list().first().map(|peer| self.choice_of_history(node, peer))
+    }
+
+    /// See [`Store::diverged_peers`](crate::Store::diverged_peers).
+    pub(crate) fn choice_of_history(&self, node: &Node, peer: &DivergedPeer) -> Wait {
+        let DivergedPeer { address, summary, .. } = peer;
+        let own = self.installation(None);
+        let other = self.installation(Some(address));
+        let (lone, later) = match peer.side {
+            Side::LoneLeader => (other, own),
+            Side::LaterMember => (own, other),
+        };
+
+        let reason = format!(
+            "a choice between two histories of its cluster: {} runs as the only voter and lacks writes that {} has, as \
+             after a restore from an old snapshot. This node has {}; the peer at {address} has {summary}",
+            lone.machine,
+            later.machine,
+            node.summary()
+        );
+        let fix = format!(
+            "first save a copy of the data directories. To keep the data of {later}, start the other members of its \
+             cluster; if they are too few for a quorum, run `{program} rescue` on {later}, and follow `{program} doctor` \
+             there. To keep the data of {lone} instead, stop all other nodes, and reset each of them like this: {steps}",
+            later = later.machine,
+            program = later.program,
+            lone = lone.machine,
+            steps = later.reset_steps
+        );
+        Wait::new(reason, fix)
     }
 
     /// The wait of a node that has no quorum and whose peer is in another cluster. A rescue would leave two working clusters.

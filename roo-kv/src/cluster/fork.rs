@@ -13,7 +13,7 @@
 //! also writes under a random ID, and the state records the last log index of each run. A follower compares these
 //! records with the leader's before it follows a new leader, becomes ready or installs a snapshot, and every 5 s, which
 //! finds a fork with equal terms and indexes too. A follower with a working leader or a higher term yields only to a
-//! leader that a quorum confirms.
+//! leader that a quorum confirms. No node yields to a [`lone_leader`].
 
 use std::cmp::Ordering as Position;
 use std::io;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::superseded;
+use super::{lone_leader, superseded};
 use crate::node::{ATTEMPT_PATIENCE, Ending, Node};
 use crate::peer::{Answer, AppendForm, Ask, History, LinkError, ReadAnswer};
 use crate::runtime::{blocking, wall_clock_ms};
@@ -116,8 +116,7 @@ pub(crate) async fn agrees_with_leader(node: &Node) -> bool {
         _ => return false,
     };
 
-    let is_ahead = committed.map(|id| id.index) > history.last.map(|id| id.index);
-    if is_ahead || has_forked_from(node, &history.lineage).unwrap_or(false) {
+    if differs_from(node, committed, &history) {
         set_aside(node, leader).await;
         return false;
     }
@@ -133,6 +132,12 @@ pub(crate) async fn agrees_with_leader(node: &Node) -> bool {
     true
 }
 
+/// Whether a leader's history does not continue this node's. `committed` must be read before the history is requested.
+pub(super) fn differs_from(node: &Node, committed: Option<LogIdForm>, history: &History) -> bool {
+    let is_ahead = committed.map(|id| id.index) > history.last.map(|id| id.index);
+    is_ahead || has_forked_from(node, &history.lineage).unwrap_or(false)
+}
+
 fn own_lineage(node: &Node) -> io::Result<Lineage> {
     let state = node.view.state();
     Lineage::of(&state.records, &state.meta)
@@ -144,7 +149,7 @@ fn has_forked_from(node: &Node, other: &Lineage) -> io::Result<bool> {
     Ok(ids_differ || own_lineage(node)?.has_forked_from(other))
 }
 
-fn last_committed(node: &Node) -> Option<LogIdForm> {
+pub(super) fn last_committed(node: &Node) -> Option<LogIdForm> {
     node.view.state().meta.applied.max(node.log.committed())
 }
 
@@ -190,7 +195,7 @@ async fn has_quorum(node: &Node, leader: NodeId) -> bool {
 }
 
 async fn set_aside(node: &Node, leader: NodeId) {
-    if node.lifecycle.ending.get().is_some() {
+    if !lone_leader::may_follow(node, leader, None).await || node.lifecycle.ending.get().is_some() {
         return;
     }
     let identity = Arc::clone(&node.identity);

@@ -6,6 +6,7 @@ mod conflict;
 pub(crate) mod diagnostics;
 pub(crate) mod foreign;
 pub(crate) mod fork;
+pub(crate) mod lone_leader;
 pub(crate) mod membership;
 pub(crate) mod reset;
 pub(crate) mod superseded;

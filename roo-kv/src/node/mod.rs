@@ -4,6 +4,7 @@ pub(crate) mod advertise;
 pub(crate) mod backup;
 mod batch;
 pub(crate) mod disk_usage;
+pub(crate) mod diverged;
 pub(crate) mod failover;
 pub(crate) mod foreign;
 pub(crate) mod freshness;
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 use advertise::OwnAddress;
 use backup::Backups;
+use diverged::DivergedPeers;
 use failover::Failover;
 use freshness::Freshness;
 use hello::Handshake;
@@ -86,6 +88,7 @@ pub(crate) struct Node {
     pub(crate) links: Arc<Links>,
     pub(crate) levels: Arc<Levels>,
     pub(crate) handshake: Handshake,
+    pub(crate) diverged: DivergedPeers,
     pub(crate) topics: Topics,
 
     // Consensus.

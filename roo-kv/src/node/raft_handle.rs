@@ -91,6 +91,10 @@ impl RaftHandle {
         metrics.membership_config.nodes().map(|(id, peer)| (NodeId(*id), peer.clone())).collect()
     }
 
+    pub(crate) fn voter_count(&self) -> usize {
+        self.raft.metrics().borrow_watched().membership_config.voter_ids().count()
+    }
+
     /// One member, without copying the others.
     pub(crate) fn member(&self, id: NodeId) -> Option<Peer> {
         self.raft.metrics().borrow_watched().membership_config.get_node(&id.0).cloned()

@@ -32,11 +32,16 @@ impl Node {
             is_current: self.freshness.is_current(),
             refused_rescues: self.handshake.foreign.refused_rescues(),
             timeline: self.timeline(),
+            voters: Some(self.raft.voter_count() as u64),
         }
     }
 }
 
 impl Summary {
+    pub(crate) fn has_single_voter(&self) -> bool {
+        self.voters.unwrap_or(self.nodes) == 1
+    }
+
     /// Whether the whole cluster is known to hold no user data. A node that is not current speaks only for itself.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_current && !self.has_user_data

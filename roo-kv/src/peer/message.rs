@@ -110,6 +110,9 @@ pub(crate) enum Ask {
     HandOverVote,
     /// Your [`Availability`]. Releases up to 0.9.0 fail the request.
     Availability,
+    /// You are the only voter, and the caller keeps another history of your cluster. Answer with your [`Summary`].
+    /// Releases up to 0.9.0 fail the request.
+    Diverged(Box<Summary>),
 }
 
 /// Whether a member could take over a vote or the leadership.
@@ -137,6 +140,9 @@ pub(crate) struct Summary {
     /// The clusters that were rescued from this one, and to which it does not yield.
     pub(crate) refused_rescues: Vec<ClusterId>,
     pub(crate) timeline: Timeline,
+    /// The number of voters. Releases up to 0.9.0 do not send it.
+    #[serde(deserialize_with = "appended::or_default")]
+    pub(crate) voters: Option<u64>,
 }
 
 /// When a cluster was active and when it was rescued, in milliseconds since 1970 by the sender's clock.

@@ -6,6 +6,7 @@ use super::Store;
 use super::data_dir::WAL;
 use crate::cluster::superseded;
 use crate::types::id::{ClusterId, NodeId};
+use crate::types::wait::Wait;
 
 impl Store {
     /// The other clusters that this node has recently met among its peers, each with the address of one of its nodes. No I/O.
@@ -26,6 +27,14 @@ impl Store {
     #[must_use]
     pub fn foreign_cluster_fix(&self, address: &str) -> String {
         self.cluster.diagnostics.foreign_cluster_fix(&self.node, address)
+    }
+
+    /// The peers that keep another history of this node's own cluster, as after its first node has returned from an old
+    /// snapshot. The wait compares both sides, and says how to keep one. No I/O.
+    #[must_use]
+    pub fn diverged_peers(&self) -> Vec<(NodeId, Wait)> {
+        let peers = self.node.diverged.list();
+        peers.iter().map(|peer| (peer.id, self.cluster.diagnostics.choice_of_history(&self.node, peer))).collect()
     }
 
     /// Sets the prefix of the keys that a [comparison](Self::foreign_cluster_comparison) counts as routes. Only the first

@@ -13,8 +13,9 @@ use openraft::raft::{
 };
 
 use crate::cluster::membership::handover;
-use crate::cluster::{Cluster, fork};
+use crate::cluster::{Cluster, fork, lone_leader};
 use crate::node::Node;
+use crate::node::diverged::Side;
 use crate::peer::{
     Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Handler, Hello, HelloAnswer, Levels, Messages,
     Refusal, SnapshotHead, StreamAnswer, TransferAnswer, Transfers, VoteAsk, decode,
@@ -57,6 +58,9 @@ impl RpcHandler {
             _ => self.admit(peer, envelope.cluster).await?,
         }
 
+        if lone_leader::refuses(&self.node, peer, &envelope.ask) {
+            return Err(unable("it is the only voter in its own history of the cluster"));
+        }
         self.answer_admitted(peer, envelope.ask).await
     }
 
@@ -120,6 +124,10 @@ impl RpcHandler {
             Ask::History => Ok(Answer::History(fork::history(&self.node))),
             Ask::HandOverVote => Ok(Answer::Changed(self.cluster.membership.move_vote_of(peer).await)),
             Ask::Availability => Ok(Answer::Availability(handover::availability(&self.node))),
+            Ask::Diverged(summary) => {
+                lone_leader::record(&self.node, peer, Side::LaterMember, *summary);
+                Ok(Answer::Summary(self.node.summary()))
+            }
             Ask::Hello(_) | Ask::Summary | Ask::Grant { .. } | Ask::Join { .. } => {
                 Err(unable("the request was already handled"))
             }

@@ -19,10 +19,11 @@ use crate::cluster::attest::{Kinship, Orchestrator};
 use crate::cluster::bootstrap::Former;
 use crate::cluster::diagnostics::Diagnostics;
 use crate::cluster::membership::rescue;
-use crate::cluster::{Cluster, foreign};
+use crate::cluster::{Cluster, foreign, lone_leader};
 use crate::disk::RealDisk;
 use crate::node::advertise::OwnAddress;
 use crate::node::backup::Backups;
+use crate::node::diverged::DivergedPeers;
 use crate::node::failover::Failover;
 use crate::node::foreign::ForeignClusters;
 use crate::node::freshness::Freshness;
@@ -312,6 +313,7 @@ impl NodeParts {
             own_address,
             links,
             levels,
+            diverged: DivergedPeers::default(),
             topics: Topics::default(),
             raft,
             member_state,
@@ -344,6 +346,7 @@ fn spawn_tasks(
 ) {
     node.lifecycle.spawn_essential("bootstrap", former.run());
     node.lifecycle.spawn_essential("foreign clusters", foreign::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("lone leader", lone_leader::run(Arc::clone(node)));
     node.lifecycle.spawn_essential("leader", leader::run(Arc::clone(node), Arc::clone(&cluster.membership)));
     node.lifecycle.spawn_essential("feature level", feature_level::run(Arc::clone(node)));
     node.lifecycle.spawn_essential("log compaction", log_compaction::run(Arc::clone(node), meter));

@@ -8,6 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::cluster::fork;
+use crate::node::diverged::Side;
 use crate::node::{ATTEMPT_PATIENCE, Node};
 use crate::peer::{Answer, Ask, ReadAnswer};
 use crate::types::status::{Phase, Status};
@@ -60,6 +61,10 @@ async fn keep_current(node: &Node) {
 }
 
 async fn catch_up(node: &Node) -> Option<()> {
+    // A lone leader of release 0.9.0 or earlier confirms reads for nodes of another history too.
+    if node.raft.leader().is_some_and(|(leader, _)| node.diverged.side_of(leader) == Some(Side::LoneLeader)) {
+        return None;
+    }
     // The backlog first, so that the node starts to serve with what was committed in the meantime.
     if !node.freshness.is_current() {
         let (applied, agrees) =

@@ -83,8 +83,12 @@ async fn log_waits(node: &Node, cluster: &Cluster) {
         node.lifecycle.pause(INTERVAL).await;
 
         let foreign = node.handshake.foreign_clusters();
-        if !foreign.is_empty() || node.quorum.leaderless_for().is_some() {
+        let diverged = node.diverged.list();
+        if !foreign.is_empty() || !diverged.is_empty() || node.quorum.leaderless_for().is_some() {
             cluster.diagnostics.load(None).await;
+        }
+        for peer in &diverged {
+            cluster.diagnostics.load(Some(&peer.address)).await;
         }
         for other in &foreign {
             cluster.diagnostics.load(Some(&other.meeting.address)).await;

@@ -14,6 +14,7 @@ use super::decide::{Decision, Seen, Survey, decide, size_meant, stability_needed
 use super::targets::Targets;
 use crate::cluster::attest::Orchestrator;
 use crate::cluster::diagnostics::Diagnostics;
+use crate::cluster::lone_leader;
 use crate::cluster::membership::{Belonging, Words};
 use crate::node::foreign::Meeting;
 use crate::node::join_policy::Clearance;
@@ -377,7 +378,10 @@ impl Former {
         }
         let id = node.id();
         let question = || Ask::IsMember { node: id, passed_on: false };
-        let Some(Answer::IsMember(member)) = self.ask_cluster(targets, question).await else { return };
+        let Some((peer, Answer::IsMember(member))) = self.ask_cluster(targets, question).await else { return };
+        if !member && !lone_leader::may_follow(&node, peer, None).await {
+            return;
+        }
         if node.raft.members().is_empty() {
             // Any message of a cluster gives a joining node its ID. Until it has a log, it may not have been added at all.
             self.words = Words::default();
@@ -404,20 +408,20 @@ impl Former {
         }
     }
 
-    /// Asks the leader, by way of others if need be.
-    async fn ask_cluster(&self, targets: &[String], ask: impl Fn() -> Ask) -> Option<Answer> {
+    /// Asks the leader, by way of others if need be. Also returns the node that has answered.
+    async fn ask_cluster(&self, targets: &[String], ask: impl Fn() -> Ask) -> Option<(NodeId, Answer)> {
         let node = &self.node;
         if let Some((leader, address)) = node.raft.leader().filter(|(leader, _)| *leader != node.id())
             && let Ok(answer) = node.links.ask(leader, address.as_deref(), ask(), GREETING_TIMEOUT).await
         {
-            return Some(answer);
+            return Some((leader, answer));
         }
         let members = node.raft.members().into_iter().filter(|(id, _)| *id != node.id() && node.book.is_reachable(*id));
         let known = members.map(|(id, peer)| node.book.address(id).unwrap_or(peer.address));
         let others = targets.iter().filter(|target| !self.targets.is_own(target, &node.own_address)).cloned();
         for address in known.chain(others).take(WITNESSES_MAX) {
-            if let Ok((_, answer)) = node.links.ask_address(&address, ask(), JOIN_TIMEOUT).await {
-                return Some(answer);
+            if let Ok(answered) = node.links.ask_address(&address, ask(), JOIN_TIMEOUT).await {
+                return Some(answered);
             }
         }
         None

@@ -15,7 +15,18 @@ impl Monitor {
         if status.leader.is_some() {
             findings.extend(self.foreign_cluster_findings(&node));
         }
+        if status.is_ready() {
+            findings.extend(self.diverged_peer_findings(&node));
+        }
         findings
+    }
+
+    fn diverged_peer_findings(&self, node: &Node) -> Vec<Finding> {
+        let findings = self.store.diverged_peers().into_iter().map(|(peer, choice)| {
+            Finding::new("quorum", Severity::Error, format!("{node} needs {}", choice.reason()), choice.fix())
+                .about(peer)
+        });
+        findings.collect()
     }
 
     fn foreign_cluster_findings(&self, node: &Node) -> Vec<Finding> {
