@@ -151,7 +151,7 @@ async fn a_restore_goes_on_when_the_leader_is_killed_and_is_asked_for_again_when
             ensure!(restored.status.success(), "{}", text(&restored));
         } else if !restored.status.success() {
             let again = roo(&cluster.nodes[other].api, &["restore", &file]).await?;
-            ensure!(again.status.success() || text(&again).contains("without user data"), "{}", text(&again));
+            ensure!(again.status.success() || text(&again).contains("into an unused cluster"), "{}", text(&again));
         }
         cluster.nodes[victim] = cluster.starts[victim].spawn().await?;
         cluster.formed().await?;

@@ -178,7 +178,7 @@ pub enum RestoreError {
         count: u64,
     },
     /// The cluster is in use.
-    #[error("a backup can only be restored into a cluster without user data; this one holds {key}")]
+    #[error("a backup can only be restored into an unused cluster; this one holds {key}")]
     NotEmpty {
         /// What it holds.
         key: Key,

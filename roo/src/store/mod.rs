@@ -59,7 +59,7 @@ pub(crate) async fn start(
         expect: config.expect,
         dead_after: config.dead_after,
         voters_max: config.voters_max,
-        is_negligible: keys::is_made_anew,
+        is_negligible: |key| !keys::is_user_data(key),
     };
     let store = thread::start(config, level).await?;
     store.set_route_prefix(keys::ROUTE_PREFIX);

@@ -18,15 +18,26 @@ use crate::task::spawn_blocking;
 pub(crate) const FEATURE_LEVEL: u8 = keys::level::API_LOCK;
 /// An empty file in the data directory of a locked node. After a crash the state lacks the last writes until there is a quorum.
 const MARKER: &str = "api-locked";
+/// An empty file in the data directory of a locked node that has yielded, until its new cluster has stored the lock.
+const PENDING_MARKER: &str = "api-lock-pending";
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const NO_TERM: u64 = u64::MAX;
+
+/// Makes a locked node that is about to replace its data lock the cluster that it joins. Call it before the store is opened.
+pub(crate) fn keep_if_yielding(data_dir: &Path) -> std::io::Result<()> {
+    if data_dir.join(MARKER).exists() && roo_kv::yields_at_next_start(data_dir) {
+        tracing::warn!("this node's API is locked, so it locks the API of the cluster that it joins");
+        set_marker(&data_dir.join(PENDING_MARKER), true)?;
+    }
+    Ok(())
+}
 
 /// The lock as this node knows it.
 pub(crate) struct ApiLock {
     store: Store,
     key: Key,
     status: watch::Receiver<Status>,
-    /// `--api-locked` is set, and the lock is not stored yet.
+    /// `--api-locked` is set or [`PENDING_MARKER`] exists, and the lock is not stored yet.
     is_pending: AtomicBool,
     marker: PathBuf,
     /// The node started with the marker, and has not caught up since.
@@ -41,6 +52,7 @@ impl ApiLock {
     /// With `starts_locked` this node is locked at once, and the cluster as soon as it can store the lock.
     pub(crate) fn start(store: &Store, data_dir: &Path, starts_locked: bool) -> Arc<Self> {
         let marker = data_dir.join(MARKER);
+        let starts_locked = starts_locked || data_dir.join(PENDING_MARKER).exists();
         let lock = Arc::new(Self {
             store: store.clone(),
             key: keys::api_lock(),
@@ -94,7 +106,7 @@ impl ApiLock {
 
     pub(crate) async fn unlock(&self) -> Result<Revision, roo_kv::Error> {
         let deleted = self.store.delete(&self.key, None).await?;
-        self.is_pending.store(false, Ordering::Release);
+        self.end_pending().await;
         self.is_marked.store(false, Ordering::Release);
         Ok(deleted.unwrap_or_else(|| self.store.revision()))
     }
@@ -124,7 +136,7 @@ impl ApiLock {
         while status.wait_for(Status::is_ready).await.is_ok() && self.is_pending.load(Ordering::Acquire) {
             match self.store.require_feature_level(FEATURE_LEVEL) {
                 Ok(()) if self.store_if_absent().await.is_ok() => {
-                    return self.is_pending.store(false, Ordering::Release);
+                    return self.end_pending().await;
                 }
                 Err(error) if !has_warned && !error.lagging.is_empty() => {
                     has_warned = true;
@@ -133,6 +145,15 @@ impl ApiLock {
                 _ => {}
             }
             tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn end_pending(&self) {
+        self.is_pending.store(false, Ordering::Release);
+
+        let marker = self.marker.with_file_name(PENDING_MARKER);
+        if let Ok(Err(error)) = spawn_blocking(move || set_marker(&marker, false)).await {
+            tracing::warn!(%error, "cannot delete `{PENDING_MARKER}` in the data directory; the next start locks the API");
         }
     }
 

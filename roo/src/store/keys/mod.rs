@@ -44,9 +44,11 @@ pub(crate) fn reserves_under(prefix: &str) -> bool {
     ROO_PREFIX.starts_with(prefix) || access(prefix) == Access::Reserved
 }
 
-/// Whether Roo writes the key by itself and makes it anew when it is gone.
-pub(crate) fn is_made_anew(key: &str) -> bool {
-    matches!(row(key).writer, Writer::Roo | Writer::Issuer)
+/// Whether the key holds *user data*, which a node never deletes in order to join another cluster.
+///
+/// That is every key except Roo's own bookkeeping and the API's lock, which a node takes along to the other cluster.
+pub(crate) fn is_user_data(key: &str) -> bool {
+    matches!(row(key).writer, Writer::User | Writer::Admin) && key != API_LOCK
 }
 
 /// The key of the route for `origin`.
@@ -391,12 +393,13 @@ mod tests {
             ("com.roo.acme.attempts:a.b", true),
             ("com.roo.lock:issuer", true),
             ("com.roo.image:shop:1", true),
+            ("com.roo.api-lock", true),
             ("com.roo.cache:a.b", false),
             ("com.roo.acme.dns-account:a.b:x", false),
             ("com.roo.acme.wish:a.b", false),
             ("com.roo.host:a.b:https", false),
         ] {
-            assert_eq!(is_made_anew(key), expected, "{key}");
+            assert_eq!(!is_user_data(key), expected, "{key}");
         }
     }
 
