@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use roo_kv::{Key, ReadLevel, Scan, SealError, Secret, Store};
+use roo_kv::{Key, ReadLevel, Scan, SealError, Secret, Status, Store};
 use tokio::time::{Instant, sleep};
 
 use crate::config::Config;
@@ -46,7 +46,7 @@ pub(super) async fn check(
         if status.leader.is_some() {
             deadline = Instant::now() + LEADER_WAIT;
         }
-        if status.is_ready() || status.members.len() == 1 || Instant::now() >= deadline {
+        if status.is_ready() || is_alone(&status) || Instant::now() >= deadline {
             break;
         }
         sleep(POLL_INTERVAL).await;
@@ -54,7 +54,7 @@ pub(super) async fn check(
 
     let status = store.status();
     store.shutdown().await;
-    let missed_rotation = if status.members.len() > 1 {
+    let missed_rotation = if status.members.iter().any(|member| member.id != status.node_id) {
         " If the secret was rotated while this node was off, start the other nodes first, with the new secret."
     } else {
         ""
@@ -67,6 +67,11 @@ pub(super) async fn check(
         config.data_dir.display(),
         accept_loss.display()
     )))
+}
+
+/// A node that was removed from a cluster of two also knows a single member, which is the other node.
+fn is_alone(status: &Status) -> bool {
+    matches!(&status.members[..], [only] if only.id == status.node_id)
 }
 
 /// Whether the store has no encrypted values, or the node's secret decrypts at least one.
