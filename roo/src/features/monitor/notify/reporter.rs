@@ -98,6 +98,8 @@ fn is_alarming(finding: &Finding, poll: &Poll) -> bool {
         check if check == Check::Errors.as_str() => rule_of(finding)
             .and_then(|rule| poll.routes.get(rule))
             .is_some_and(|status| status.verdict.state == RouteState::Failing),
+        // A second cluster is the subject. The module `quorum` reports a lost quorum, which has none.
+        "quorum" => finding.subject.is_some(),
         "backup" | "buffers" | "certificate" | "deployment" | "disk" | "expiry" | "update" => true,
         "docker" | "failover" | "instances" | "node" | "route" => finding.severity == Severity::Error,
         _ => false,
