@@ -53,6 +53,12 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     ensure!(std::fs::read_to_string(&unit_file)?.contains("\nKillMode=control-group\n"));
 
     let agent_unit = root.join("lib/systemd/system/roo-agent.service");
+    // A name or a volume that is late at boot causes exit code 2, for any length of time.
+    for file in [&unit_file, &agent_unit] {
+        let unit = std::fs::read_to_string(file)?;
+        ensure!(unit.contains("\nRestart=on-failure\n") && unit.contains("\nStartLimitIntervalSec=0\n"), "{unit}");
+        ensure!(!unit.contains("RestartPreventExitStatus"), "{unit}");
+    }
     succeed(Command::new("systemd-analyze").args(["security", "--offline=true", "--threshold=20"]).arg(agent_unit))
         .await?;
     let help = succeed(Command::new(root.join("usr/bin/lobbyd")).arg("--help")).await?;
