@@ -1,6 +1,7 @@
 //! The Swarm commands with which an operator handles one task of this process's service.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use serde_json::Value;
 
@@ -31,6 +32,14 @@ pub async fn task_commands(
 ) -> Option<TaskCommands> {
     let engine = Engine::connect(host, tls).ok()?;
     within(async { Ok(commands(&engine, address, data_dir).await) }).await.ok()?
+}
+
+/// A shell word for the path at which the host sees the files of this process's container. `None` outside of a container.
+#[must_use]
+pub fn container_root() -> Option<String> {
+    let container = own_container()?;
+    let client = if Path::new("/run/.containerenv").exists() { "podman" } else { "docker" };
+    Some(format!("/proc/$({client} inspect -f '{{{{.State.Pid}}}}' {container:.12})/root"))
 }
 
 async fn commands(engine: &Engine, address: Option<IpAddr>, data_dir: &str) -> Option<TaskCommands> {

@@ -35,7 +35,8 @@
 //!
 //! Layers, lowest first: `boolean`, `subnets`, `snapshot` (the published types), `labels` (labels to routes, without I/O),
 //! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service),
-//! `bootstrap` (whether a task may start a cluster), `installation` (the commands that handle a task), `watch` (the loops that publish snapshots).
+//! `bootstrap` (whether a task may start a cluster), `installation` (the commands that handle a task), `volumes` (forgotten data volumes),
+//! `watch` (the loops that publish snapshots).
 //!
 //! The converters for the files of nginx and Caddy are re-exported from `roo-import`.
 
@@ -48,6 +49,7 @@ mod peers;
 mod snapshot;
 mod subnets;
 mod translate;
+mod volumes;
 mod watch;
 
 pub use boolean::parse_bool;
@@ -56,7 +58,7 @@ pub use engine::model::Endpoint;
 pub use engine::published::Publication;
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
-pub use installation::{TaskCommands, task_commands};
+pub use installation::{TaskCommands, container_root, task_commands};
 pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
@@ -76,6 +78,7 @@ pub use translate::{
     DefaultRule, EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, Transports,
     convert_traefik_files, translate,
 };
+pub use volumes::{UnusedVolume, unused_volumes};
 pub use watch::config::Config;
 pub use watch::containers::{
     Containers, Started, follow_containers, follow_containers_with_diagnoses, follow_containers_with_file,

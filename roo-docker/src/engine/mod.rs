@@ -1,7 +1,7 @@
 //! The Docker engine, as far as Roo asks it. The only module that names bollard.
 //!
 //! Except for those in `scaling`, all calls are GET on `/events`, `/services`, `/tasks`, `/images/<name>/json`, `/containers/json`,
-//! `/containers/<id>/json`, `/networks/<id>` and `/_ping`, so a read-only socket is enough.
+//! `/containers/<id>/json`, `/networks/<id>`, `/volumes` and `/_ping`, so a read-only socket is enough.
 
 pub(crate) mod machines;
 pub(crate) mod model;
@@ -149,6 +149,16 @@ impl Engine {
 
     pub(crate) async fn container_json(&self, id: &str) -> Result<Value, EngineError> {
         self.get("inspect a container", &format!("/containers/{id}/json")).await
+    }
+
+    /// The containers of this engine with all their fields, stopped ones too.
+    pub(crate) async fn containers_json(&self) -> Result<Vec<Value>, EngineError> {
+        self.get("list containers", "/containers/json?all=true").await
+    }
+
+    pub(crate) async fn volumes_json(&self) -> Result<Vec<Value>, EngineError> {
+        let listed: Value = self.get("list volumes", "/volumes").await?;
+        Ok(listed["Volumes"].as_array().cloned().unwrap_or_default())
     }
 
     /// Known after the first call.

@@ -1,5 +1,7 @@
 //! Findings about data that may get lost: a second cluster, data that was set aside, and a deleted data directory.
 
+use std::path::Path;
+
 use roo_kv::Status;
 
 use super::Monitor;
@@ -11,6 +13,7 @@ impl Monitor {
         let node = Node::own(status);
         let mut findings = self.set_aside_findings(&node);
         findings.extend(self.deleted_data_finding(&node));
+        findings.extend(self.volume_findings());
         // Without a leader, the node's wait names the other cluster.
         if status.leader.is_some() {
             findings.extend(self.foreign_cluster_findings(&node));
@@ -46,8 +49,12 @@ impl Monitor {
                  that directory may hold writes, such as passwords, that the cluster lacks",
                 path.display()
             );
-            let fix = "check your routes and tokens, and write again what is missing; \"Data that was set aside\" in the \
-                       manual says how to read the directory. Then delete it";
+            let fix = format!(
+                "check your routes and tokens, and write again what is missing; \"Data that was set aside\" in \
+                 docs/reference/cluster.md says how to read the directory. Then delete it: run `{}` as root on that node's \
+                 machine",
+                delete_command(&path)
+            );
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             Finding::new("disk", Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
         });
@@ -65,4 +72,12 @@ impl Monitor {
             Finding::new("disk", Severity::Error, message, fix).about(format!("{}/deleted", node.id))
         })
     }
+}
+
+/// Roo's image has no `rm`, so the host's `rm` deletes the directory there.
+fn delete_command(directory: &Path) -> String {
+    let root = if Path::new("/bin/rm").exists() { None } else { roo_docker::container_root() };
+    let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    let escaped = absolute.to_string_lossy().replace('\'', r"'\''");
+    format!("rm -r {}'{escaped}'", root.unwrap_or_default())
 }

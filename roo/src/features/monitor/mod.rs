@@ -24,6 +24,7 @@ mod reporting_nodes;
 pub(crate) mod requests;
 pub(crate) mod status;
 pub(crate) mod traffic;
+mod volumes;
 mod waits;
 mod warnings;
 
@@ -72,6 +73,7 @@ pub(crate) struct Monitor {
     dashboard_rule: Option<String>,
     webhook: Option<Arc<notify::Webhook>>,
     has_reported_quorum_loss: AtomicBool,
+    unused_volumes: Mutex<Vec<roo_docker::UnusedVolume>>,
 }
 
 impl Monitor {
@@ -91,6 +93,7 @@ impl Monitor {
             dashboard_rule: context.config.dashboard_host.as_ref().map(|host| format!("{host}:https")),
             webhook: context.config.notify.as_ref().map(|config| Arc::new(notify::Webhook::new(config))),
             has_reported_quorum_loss: AtomicBool::new(false),
+            unused_volumes: Mutex::default(),
             store: context.store.clone(),
             vault: context.vault.clone(),
             control: context.control.clone(),
@@ -128,6 +131,9 @@ impl Monitor {
             connections::connect_to_idle(monitor.clone()),
         );
         context.spawn(periodic);
+        if context.config.swarm {
+            context.spawn(volumes::follow(monitor.clone(), context.config.docker.clone()));
+        }
         monitor
     }
 }

@@ -117,6 +117,14 @@ async fn warnings(api: &ClusterApi, rights: &Rights) -> [Vec<String>; 2] {
     let of_services = api.monitor.service_warnings(may_list).await;
     route_warnings.extend_from_slice(&of_services);
     other_warnings.extend(of_services);
+
+    if rights.may_list(keys::ROUTE_PREFIX) {
+        for finding in api.monitor.volume_findings() {
+            let warning = format!("{}; {}", finding.message, finding.fix);
+            route_warnings.push(warning.clone());
+            other_warnings.push(warning);
+        }
+    }
     [route_warnings, other_warnings]
 }
 
