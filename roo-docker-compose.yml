@@ -251,4 +251,6 @@ networks:
 volumes:
   roo-data:
     name: "${ROO_VOLUME:-}" # default STACK_roo-data; set it to reuse the volume of another stack
+    labels:
+      com.roo.data: "true" # lets Roo report this volume if a later deployment forgets it
   roo-backups:
