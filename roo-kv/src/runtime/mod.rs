@@ -27,4 +27,4 @@ pub(crate) use ordered_watch as watch;
 pub(crate) use tokio::sync::watch;
 
 #[cfg(test)]
-pub(crate) use simulated::{disk_time, set_disk_time, set_simulated_time, simulate};
+pub(crate) use simulated::{disk_time, set_clock_offset, set_disk_time, set_simulated_time, simulate};

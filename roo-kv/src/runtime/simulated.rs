@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 thread_local! {
     static SIMULATING: Cell<bool> = const { Cell::new(false) };
     static DISK_MS_MAX: Cell<u64> = const { Cell::new(0) };
+    static CLOCK_OFFSET_MS: Cell<i64> = const { Cell::new(0) };
     static ELAPSED_MS: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -48,8 +49,13 @@ pub(crate) fn set_simulated_time(elapsed_ms: u64) {
     ELAPSED_MS.set(elapsed_ms);
 }
 
+/// Sets how far the wall clock of the host that runs next is ahead.
+pub(crate) fn set_clock_offset(offset_ms: i64) {
+    CLOCK_OFFSET_MS.set(offset_ms);
+}
+
 pub(super) fn wall_clock_ms() -> Option<u64> {
-    SIMULATING.get().then(|| BEGIN_MS + ELAPSED_MS.get())
+    SIMULATING.get().then(|| (BEGIN_MS + ELAPSED_MS.get()).saturating_add_signed(CLOCK_OFFSET_MS.get()))
 }
 
 pub(super) fn random() -> Option<u64> {

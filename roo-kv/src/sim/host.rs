@@ -23,7 +23,7 @@ use crate::node::join_policy::Clearance;
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::Identity;
 use crate::raft::LogId;
-use crate::runtime::{TaskTracker, set_disk_time};
+use crate::runtime::{TaskTracker, set_clock_offset, set_disk_time};
 use crate::snapshot::{LogMeter, Shelf};
 use crate::store::damage::LogCheck;
 use crate::store::data_dir::Opened;
@@ -64,6 +64,8 @@ pub(super) struct Host {
     node: Arc<Mutex<Option<Parts>>>,
     /// How fast its clock goes, in thousandths.
     rate: u64,
+    /// How far its wall clock is ahead.
+    pub(super) clock_offset_ms: i64,
     owed: u64,
     paused_ms: u64,
     pub(super) frozen: bool,
@@ -89,6 +91,7 @@ impl Host {
             runtime: None,
             node: Arc::default(),
             rate,
+            clock_offset_ms: 0,
             owed: 0,
             paused_ms: 0,
             frozen: false,
@@ -115,6 +118,7 @@ impl Host {
     /// Asks the node something that depends on its clock; outside of its runtime there is only the real one.
     pub(super) fn ask<T>(&self, ask: impl FnOnce(&Node) -> T) -> Option<T> {
         let _inside = self.runtime.as_ref()?.enter();
+        set_clock_offset(self.clock_offset_ms);
         Some(ask(&*self.node()?))
     }
 
@@ -131,6 +135,7 @@ impl Host {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).build().expect("a runtime can be made");
         set_disk_time(self.disk_ms);
+        set_clock_offset(self.clock_offset_ms);
         let (opened, persister) = {
             // The log's writer is a task.
             let _inside = runtime.enter();
@@ -235,6 +240,7 @@ impl Host {
     pub(super) fn step(&mut self) {
         let Some(runtime) = &self.runtime else { return };
         set_disk_time(self.disk_ms);
+        set_clock_offset(self.clock_offset_ms);
         if self.frozen {
             self.paused_ms += 1;
             return;
@@ -342,12 +348,14 @@ impl Host {
         true
     }
 
-    /// Asks the program to stop, as for an update.
-    pub(super) fn stop(&self, network: &Network) {
-        let (Some(runtime), Some((node, cluster))) = (&self.runtime, self.parts()) else { return };
+    /// Asks the program to stop, as for an update. The task ends when the store has stopped.
+    pub(super) fn stop(&self, network: &Network) -> Option<tokio::task::JoinHandle<()>> {
+        let store = self.store()?;
         network.note(format_args!("host {} is told to stop", self.number), &[]);
-        let keyring = self.keyring();
-        runtime.spawn(async move { Store::of(node, cluster, keyring).shutdown().await });
+        self.spawn(|_| async move {
+            store.hand_over_vote().await;
+            store.shutdown().await;
+        })
     }
 }
 

@@ -216,9 +216,13 @@ impl World {
     }
 
     pub(super) fn start(&mut self, number: usize) {
+        self.start_with_peers(number, self.peers.clone());
+    }
+
+    pub(super) fn start_with_peers(&mut self, number: usize, peers: Peers) {
         let (history, network, sabotage) = (Arc::clone(&self.history), self.network.clone(), self.setup.sabotage);
         let client = move |store: Store| Client { store, host: number, history, network, sabotage };
-        self.hosts[number].start(&self.network, self.peers.clone(), self.setup.dead_after, client);
+        self.hosts[number].start(&self.network, peers, self.setup.dead_after, client);
     }
 
     pub(super) fn crash(&mut self, number: usize, crash: Crash) {

@@ -7,8 +7,16 @@ use crate::runtime::simulate;
 use crate::sim::invariants::Observer;
 use crate::sim::world::{Setup, World};
 
-/// Runs a drill on a cluster of three, in a thread of its own.
-fn drill(steps: impl FnOnce(&mut Operator<'_>) -> Result<(), String> + Send + 'static) {
+/// Runs a drill on a cluster of three.
+pub(super) fn drill(steps: impl FnOnce(&mut Operator<'_>) -> Result<(), String> + Send + 'static) {
+    drill_on_empty_hosts(|operator| {
+        operator.bootstrap()?;
+        steps(operator)
+    });
+}
+
+/// Runs a drill in a thread of its own.
+pub(super) fn drill_on_empty_hosts(steps: impl FnOnce(&mut Operator<'_>) -> Result<(), String> + Send + 'static) {
     let running = std::thread::spawn(move || {
         let setup = Setup::with_operator(0);
         simulate(setup.seed);
@@ -17,7 +25,7 @@ fn drill(steps: impl FnOnce(&mut Operator<'_>) -> Result<(), String> + Send + 's
             host.trims_often = false;
         }
         let mut observer = Observer::new(setup.only);
-        let outcome = Operator::begin(&mut world, &mut observer).and_then(|mut operator| steps(&mut operator));
+        let outcome = steps(&mut Operator::new(&mut world, &mut observer));
         world.end();
         outcome
     });
@@ -29,24 +37,24 @@ impl Operator<'_> {
         self.world.hosts[host].ask(|node| !node.handshake.foreign_clusters().is_empty()) == Some(true)
     }
 
-    fn directories_set_aside(&self) -> [usize; 3] {
+    pub(super) fn directories_set_aside(&self) -> [usize; 3] {
         MEMBERS.map(|host| self.world.hosts[host].store().map_or(0, |store| store.set_aside_directories().len()))
     }
 
-    fn leader_among(&self, hosts: &[usize]) -> Option<usize> {
+    pub(super) fn leader_among(&self, hosts: &[usize]) -> Option<usize> {
         hosts
             .iter()
             .copied()
             .find(|host| self.world.hosts[*host].ask(|node| node.raft.has_recent_quorum()) == Some(true))
     }
 
-    fn stop_writing(&mut self) -> Result<(), String> {
+    pub(super) fn stop_writing(&mut self) -> Result<(), String> {
         self.is_writing = false;
         self.pass(500)
     }
 
     /// Hosts 1 and 2 are lost, and host 0 is rescued and then switched off.
-    fn rescue_and_switch_off(&mut self) -> Result<(), String> {
+    pub(super) fn rescue_and_switch_off(&mut self) -> Result<(), String> {
         self.stop_writing()?;
         self.kill(&[1, 2]);
         self.rescue(0)?;
@@ -56,7 +64,7 @@ impl Operator<'_> {
     }
 
     /// Checks that `keeping` stay in their cluster, and that they and `rescued` report each other.
-    fn expect_two_clusters(&mut self, keeping: &[usize], rescued: usize) -> Result<(), String> {
+    pub(super) fn expect_two_clusters(&mut self, keeping: &[usize], rescued: usize) -> Result<(), String> {
         self.until(|operator| keeping.iter().chain([&rescued]).all(|host| operator.reports_another_cluster(*host)))?;
         self.pass(8000)?;
         assert_eq!(self.directories_set_aside(), [0; 3]);

@@ -1,4 +1,5 @@
-//! An operator who makes mistakes: rolls disks back, clones nodes, empties disks, and rescues any node at any moment.
+//! An operator who makes mistakes: rolls disks back, clones nodes, empties disks, sets clocks, stops nodes, and rescues
+//! any node at any moment.
 //!
 //! Three hosts run a cluster, and a fourth is free for a clone. Clients write keys that are never overwritten. After the
 //! network has healed, [`checks`] looks for every acknowledged key.
@@ -7,6 +8,10 @@
 mod checks;
 mod drills;
 mod inspect;
+mod old_snapshots;
+mod rescues;
+mod sabotage;
+mod stops;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,17 +22,22 @@ use super::host::Crash;
 use super::invariants::Observer;
 use super::world::World;
 use crate::disk::SimulatedDisk;
-use crate::{ClusterId, Key, PutOptions};
+use crate::{ClusterId, Key, Peers, PutOptions};
 
 pub(super) const HOSTS: usize = 4;
 const MEMBERS: [usize; 3] = [0, 1, 2];
 const CLONE: usize = 3;
+
+const HOUR_MS: i64 = 3_600_000;
 
 /// Between two writes.
 const WRITE_MS: u64 = 200;
 
 /// What has not happened after so much simulated time never will.
 const PATIENCE_MS: u64 = 60_000;
+
+/// The time that Roo gives the handover of a vote and the shutdown of the store.
+const STOP_MS_MAX: u64 = 9000;
 
 /// An acknowledged write.
 #[derive(Clone, Debug)]
@@ -53,7 +63,16 @@ struct Operator<'a> {
 
 /// Makes random mistakes, heals the network, and checks the result.
 pub(super) fn play(world: &mut World, observer: &mut Observer) -> Result<(), String> {
-    let mut operator = Operator::begin(world, observer)?;
+    for host in &mut world.hosts {
+        host.clock_offset_ms = fastrand::i64(-1..=1) * HOUR_MS;
+    }
+    let mut operator = Operator::new(world, observer);
+    if fastrand::bool() {
+        operator.bootstrap()?;
+    } else {
+        operator.grow(&MEMBERS)?;
+    }
+
     for host in MEMBERS {
         operator.take_snapshot(host);
         operator.pass(fastrand::u64(..600))?;
@@ -66,10 +85,9 @@ pub(super) fn play(world: &mut World, observer: &mut Observer) -> Result<(), Str
 }
 
 impl<'a> Operator<'a> {
-    /// Starts a cluster of three, and writes to it.
-    fn begin(world: &'a mut World, observer: &'a mut Observer) -> Result<Self, String> {
+    fn new(world: &'a mut World, observer: &'a mut Observer) -> Self {
         world.pause_clients(true);
-        let mut operator = Self {
+        Self {
             world,
             observer,
             is_writing: true,
@@ -77,17 +95,33 @@ impl<'a> Operator<'a> {
             destroyed: BTreeSet::new(),
             snapshots: Vec::new(),
             is_clone_rescued: false,
-        };
-        operator.start(&MEMBERS);
-        operator.until(|operator| operator.are_one_cluster(&MEMBERS))?;
-        operator.pass(1000)?;
-        Ok(operator)
+        }
+    }
+
+    /// Starts a cluster of three, and writes to it.
+    fn bootstrap(&mut self) -> Result<(), String> {
+        self.start(&MEMBERS);
+        self.until(|operator| operator.are_one_cluster(&MEMBERS))?;
+        self.pass(1000)
+    }
+
+    /// Starts the first host alone, takes a snapshot of it, and then adds the other hosts.
+    fn grow(&mut self, hosts: &[usize]) -> Result<(), String> {
+        let first = hosts[0];
+        self.world.start_with_peers(first, Peers::Alone);
+        self.until(|operator| !operator.keys_of(first).is_empty())?;
+        self.take_snapshot(first);
+
+        self.start(&hosts[1..]);
+        self.until(|operator| operator.are_one_cluster(hosts))?;
+        self.write(first);
+        self.pass(1000)
     }
 
     fn make_mistake(&mut self) -> Result<(), String> {
         let host = fastrand::usize(..MEMBERS.len());
         let others: Vec<usize> = MEMBERS.into_iter().filter(|other| *other != host).collect();
-        match fastrand::u8(..10) {
+        match fastrand::u8(..12) {
             0 => self.take_snapshot(host),
             1 => self.roll_back(&[host]),
             2 | 3 => {
@@ -106,6 +140,16 @@ impl<'a> Operator<'a> {
                 self.rescue(host)?;
             }
             8 => self.rescue(fastrand::usize(..HOSTS))?,
+            9 => {
+                self.stop(&[host], 0)?;
+                self.start(&[host]);
+            }
+            10 => {
+                self.note(format_args!("reboots host {host} with its clock set back"));
+                self.kill(&[host]);
+                self.world.hosts[host].clock_offset_ms -= HOUR_MS;
+                self.start(&[host]);
+            }
             _ => self.heal(),
         }
         Ok(())
@@ -128,6 +172,29 @@ impl<'a> Operator<'a> {
         for host in hosts {
             self.world.crash(*host, Crash::Kill);
         }
+    }
+
+    /// Stops hosts gracefully, with `gap_ms` between the signals. Each process exits as soon as its store has stopped.
+    fn stop(&mut self, hosts: &[usize], gap_ms: u64) -> Result<(), String> {
+        self.note(format_args!("stops the hosts {hosts:?}"));
+        let mut waiting = hosts.iter().copied().peekable();
+        let mut stopping = Vec::new();
+        let mut next_signal = self.world.now;
+
+        while waiting.peek().is_some() || !stopping.is_empty() {
+            while let Some(host) = waiting.next_if(|_| self.world.now >= next_signal) {
+                stopping.push((host, self.world.hosts[host].stop(&self.world.network)));
+                next_signal += gap_ms;
+            }
+            self.pass(1)?;
+            for (host, _) in stopping.extract_if(.., |(_, task)| task.as_ref().is_none_or(|it| it.is_finished())) {
+                self.kill(&[host]);
+            }
+            if self.world.now > next_signal + STOP_MS_MAX {
+                return Err(format!("a stop takes too long{}", self.world.describe()));
+            }
+        }
+        Ok(())
     }
 
     fn cut_off(&self, host: usize) {
