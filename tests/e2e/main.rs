@@ -79,6 +79,7 @@ mod recovery;
 mod registry;
 mod released_data;
 mod resources;
+mod returning_nodes;
 mod route_control;
 mod routes;
 mod safety;

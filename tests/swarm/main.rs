@@ -49,6 +49,7 @@ mod stage;
 mod standalone;
 mod tasks;
 mod traffic;
+mod volumes;
 mod waking;
 
 use std::process::ExitCode;
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
         trial("no_second_cluster_after_a_move", 2, split::a_move),
         trial("no_second_cluster_on_a_worker", 2, split::a_move_to_a_worker),
         trial("an_update_of_roo_loses_no_request", 3, failover::an_update_of_roo_loses_no_request),
+        trial("forgotten_data_is_reported", 1, volumes::forgotten_data_is_reported),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),
         trial("the_cluster_scales_down_and_is_restored", 3, recovery::the_cluster_scales_down_and_is_restored),
