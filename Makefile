@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: preflight build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-crowds bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
+.PHONY: preflight build run test test-all soak fuzz corpus lint verify fix api-reference docs notices image deb dist arm64 swarm-test bench bench-crowds bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
 
 build: export RUSTC_WRAPPER ?= $(CURDIR)/misc/rustc-wrapper.sh
 build:
@@ -40,6 +40,16 @@ corpus:
 api-reference:
 	~/.cache/roo/tools/python/bin/python -B tests/e2e/openapi/reference.py
 
+# Renders the manual as a website in target/manual.
+docs:
+	misc/install.sh docs
+	misc/website.sh target/manual
+
+# Regenerates misc/THIRD-PARTY-NOTICES, after a change of the dependencies.
+notices:
+	misc/install.sh notices
+	PATH="$$HOME/.cache/roo/tools/cargo-bundle-licenses/bin:$$PATH" RUST_LOG=error misc/notices.py
+
 lint:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
@@ -63,7 +73,7 @@ deb:
 	$(MAKE) build
 	misc/deb.sh $(BIN) target/deb
 
-# The files of a release: a tarball, the Debian package, an image archive and checksums.
+# The files of a release: a tarball, the Debian package, an image archive, the stack and Compose files, and checksums.
 dist:
 	@misc/preflight.sh rust deb image
 	$(MAKE) build
@@ -123,7 +133,7 @@ bench-dashboard: build
 	misc/isolate.sh ~/.cache/roo/tools/python/bin/python -B tests/bench/dashboard.py $(BIN)
 
 # Every target that compiles first checks the system, the toolchain and the path.
-build run test test-all fuzz corpus lint fix arm64: preflight
+build run test test-all fuzz corpus lint fix notices arm64: preflight
 preflight:
 	@misc/preflight.sh rust
 

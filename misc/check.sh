@@ -14,7 +14,8 @@ done
 
 if ! may_skip || available "the shell scripts' linter" shellcheck; then
   shellcheck --external-sources misc/{apt,arm64,build-cost,check-tag,deb,dist,fuzz,image,install-apps,isolate,needs,parts,preflight,rootfs,rustc-wrapper,soak,strip,test,verify}.sh \
-    misc/deb/{postinst,prerm} tests/e2e/installer/check.sh tests/{podman,shipped}/*.sh
+    misc/{check-dist,copy-manual,host-mounts,publish,website}.sh \
+    misc/deb/{postinst,prerm} tests/e2e/{installer,package}/*.sh tests/{podman,release,shipped}/*.sh
   count=$((count + 1))
 fi
 
@@ -22,7 +23,9 @@ if ! may_skip || available "the Python linter" python; then
   "$tools/python/bin/ruff" check --no-cache --quiet tests
   "$tools/python/bin/ruff" format --no-cache --quiet --check tests
   "$tools/python/bin/python" -B -m doctest tests/bench/network/verdict.py
-  count=$((count + 3))
+  "$tools/python/bin/ruff" check --no-cache --quiet --config tests/ruff.toml misc/*.py
+  "$tools/python/bin/ruff" format --no-cache --quiet --check --config tests/ruff.toml misc/*.py
+  count=$((count + 5))
 fi
 
 # These come from conda-forge, which misc/install.sh uses only if micromamba is there.
@@ -43,4 +46,13 @@ for crate in ring openssl-sys native-tls; do
   fi
   count=$((count + 1))
 done
+
+linked=$(cargo tree --locked -p roo --edges normal,no-proc-macro --prefix none --format '{p}: {l}' |
+  sed -n 's/ (\*)$//; s/^\([^ ]*\) v[^ ]*:/\1:/p' | sort -u)
+if grep -vxFf misc/THIRD-PARTY-NOTICES <<<"$linked" >&2; then
+  echo "misc/THIRD-PARTY-NOTICES lacks these crates: run make notices" >&2
+  exit 1
+fi
+count=$((count + 1))
+
 echo "$count passed, 0 failed"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a Debian package with the systemd unit, man pages and shell completions, and prints its path.
+# Builds a Debian package with the systemd unit, the manual, man pages and shell completions, and prints its path.
 #
 #   misc/deb.sh BINARY DIRECTORY
 set -euo pipefail
@@ -40,14 +40,15 @@ gzip -9n "$share"/man/man1/*
 "$roo" completion zsh >"$share/zsh/vendor-completions/_roo"
 "$roo" completion fish >"$share/fish/vendor_completions.d/roo.fish"
 {
-  printf 'Roo is licensed under the MIT license or the Apache License 2.0, at your option.\n\n'
-  cat "$here/LICENSE-MIT" "$here/LICENSE-APACHE"
+  printf 'Roo is licensed under the MIT license or the Apache License 2.0, at your option.\n'
+  printf 'The licenses of the code that Roo links follow those two.\n\n'
+  cat "$here/LICENSE-MIT" "$here/LICENSE-APACHE" "$here/misc/THIRD-PARTY-NOTICES"
 } >"$share/doc/roo/copyright"
+"$here/misc/copy-manual.sh" "$share/doc/roo"
 
 version=$("$roo" version | awk '{ print $2 }')
-# The commit time makes a package of a later commit an upgrade.
+# The commit time makes a package of a later commit an upgrade. The file's name lacks it, so that its URL follows from the tag.
 stamp=$(TZ=UTC git -C "$here" log -1 --format=%cd --date=format-local:%Y%m%d%H%M%S 2>/dev/null || true)
-version=$version${stamp:++git$stamp}
 architecture=$(dpkg --print-architecture)
 glibc=$(objdump -p "$roo" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)
 
@@ -55,7 +56,7 @@ install -m 755 "$here"/misc/deb/{postinst,prerm} "$root/DEBIAN"
 printf '%s\n' /etc/default/roo /etc/default/roo-agent >"$root/DEBIAN/conffiles"
 cat >"$root/DEBIAN/control" <<END
 Package: roo
-Version: $version
+Version: $version${stamp:++git$stamp}
 Architecture: $architecture
 Maintainer: ${DEBFULLNAME:-The Roo authors} <${DEBEMAIL:-root@localhost}>
 Installed-Size: $(du -sk "$root" | cut -f 1)

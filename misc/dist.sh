@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Writes the files of a release: a tarball, the Debian package, an image archive for `docker load`, and SHA256SUMS.
-# Replaces those of an earlier run.
+# Writes the files of a release: a tarball, the Debian package, an image archive for `docker load`, stack and Compose files
+# that name the image, and SHA256SUMS. Replaces those of an earlier run.
 #
-#   misc/dist.sh BINARY DIRECTORY IMAGE_TAG
+#   misc/dist.sh BINARY DIRECTORY [IMAGE]
+#
+# IMAGE defaults to the variable of that name, or else to roo:latest. The image also gets Roo's version as a tag.
 set -euo pipefail
 
 die() { echo "dist: $*" >&2; exit 1; }
 
-[ $# = 3 ] || die "usage: misc/dist.sh BINARY DIRECTORY IMAGE_TAG"
-binary=$1 out=$2 tag=$3
+[ $# = 2 ] || [ $# = 3 ] || die "usage: misc/dist.sh BINARY DIRECTORY [IMAGE]"
+binary=$1 out=$2 image=${3:-${IMAGE:-roo:latest}}
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 gzip=(gzip -n "-${ROO_GZIP_LEVEL:-6}")
 
@@ -17,25 +19,41 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 files=$work/files
 
+# A GitHub repository's name may have capitals, and an image's name may not.
+[[ ${image##*/} == *:* ]] || image=$image:latest
+repository=${image%:*}
+repository=${repository,,}
+image=$repository:${image##*:}
+
 # These two check the binary and the tools that the rest needs.
-"$here/misc/image.sh" "$binary" "$tag" >&2
+"$here/misc/image.sh" "$binary" "$image" >&2
 package=$("$here/misc/deb.sh" "$binary" "$files")
 
-name=roo-$(dpkg-deb --field "$package" Version)-linux-$(dpkg-deb --field "$package" Architecture)
-docker save "$tag" | "${gzip[@]}" >"$files/$name.image.tar.gz"
+version=$(dpkg-deb --field "$package" Version | sed 's/+git.*//')
+name=roo-$version-linux-$(dpkg-deb --field "$package" Architecture)
+docker tag "$image" "$repository:$version"
+docker save "$repository:$version" "$image" | "${gzip[@]}" >"$files/$name.image.tar.gz"
 
-install -D -m 644 "$here/misc/tarball.md" "$work/$name/README.md"
+for file in roo-docker-compose.yml misc/compose.yaml; do
+  sed -e "s|{ROO_IMAGE:-roo:latest}|{ROO_IMAGE:-$repository:$version}|" \
+    -e "s|^ *ROO_API_LOCKED:\$|& \"\${ROO_API_LOCKED:-true}\"|" "$here/$file" >"$files/${file##*/}"
+done
+
+"$here/misc/copy-manual.sh" "$work/$name"
+cp "$here"/misc/{THIRD-PARTY-NOTICES,image.sh,preflight.sh,rootfs.sh,strip.sh} "$work/$name/misc"
+install -m 644 "$here/misc/tarball.md" "$work/$name/README.md"
 install -m 644 "$here/misc/deb/roo.service" "$work/$name/roo.service"
-install -m 644 "$here/misc/deb/default" "$work/$name/roo.default"
-# The manual and what it links to keep their paths, so that its links and commands hold.
-(cd "$here" && cp -R --parents LICENSE-* {ARCHITECTURE,BENCHMARKS,CONTRIBUTING,SECURITY}.md docs tests/fixtures/README.md Dockerfile \
-  roo-docker-compose.yml misc/{compose.yaml,haproxy.cfg,keepalived.conf,image.sh,preflight.sh,rootfs.sh,strip.sh,monitoring,screenshot.png} "$work/$name")
+cat "$here/misc/deb/default" - >"$work/$name/roo.default" <<END
+
+# Port 6300 stays on loopback until you set ROO_PEERS or ROO_DNS.
+ROO_RAFT_NEEDS_PEERS=true
+END
 # The symbol table stays: profiles need function names.
 "$here/misc/strip.sh" "$binary" "$work/$name/roo"
 chmod 755 "$work/$name/roo"
 tar --create --directory "$work" --sort=name --owner=0 --group=0 "$name" | "${gzip[@]}" >"$files/$name.tar.gz"
 
-(cd "$files" && sha256sum roo* >SHA256SUMS)
+(cd "$files" && sha256sum roo* compose.yaml >SHA256SUMS)
 mkdir -p "$out"
 rm -f "$out"/roo-*-linux-*.tar.gz "$out"/roo_*.deb
 for file in "$files"/*; do

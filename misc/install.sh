@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what a task needs and is missing: `misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts`.
+# Installs what a task needs and is missing: `misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release`.
 # `core` is for `make test`, and `test` for `make test-all`.
 # Debian packages are installed when run as root; otherwise it prints the command, installs the rest and exits with 1.
 set -euo pipefail
@@ -7,7 +7,7 @@ task=${1:-}
 apt=$(realpath "$(dirname "$0")/apt.sh")
 requirements=$(dirname "$0")/../tests/requirements.txt
 
-[[ $task =~ ^(core|test|apps|bench|deny|arm64|fuzz|counterparts)$ ]] || { echo "usage: misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts" >&2; exit 2; }
+[[ $task =~ ^(core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release)$ ]] || { echo "usage: misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release" >&2; exit 2; }
 
 # shellcheck source=misc/needs.sh
 . "$(dirname "$0")/needs.sh"
@@ -70,9 +70,10 @@ has_conda_package() {
 }
 
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
-if [[ $task == test || $task == bench || $task == deny ]] && has micromamba; then
+if [[ $task == test || $task == bench || $task == deny || $task == docs ]] && has micromamba; then
   packages=(oauth2-proxy traefik biome typescript docker-compose actionlint)
   [ "$task" != deny ] || packages=(cargo-deny)
+  [ "$task" != docs ] || packages=(mdbook)
   [ "$task" != bench ] || packages=(traefik caddy oauth2-proxy valgrind)
   for package in "${packages[@]}"; do
     spec=$(conda_spec "$package")
@@ -166,5 +167,14 @@ fi
 
 if [ "$task" = fuzz ]; then
   has cargo-fuzz || cargo install --locked --quiet --debug cargo-fuzz
+fi
+
+if [ "$task" = docs ] && ! has mdbook && ! has "$tools/mdbook/bin/mdbook"; then
+  spec=$(conda_spec mdbook)
+  cargo install --locked --debug --root "$tools/mdbook" "${spec/=/@}"
+fi
+
+if [ "$task" = notices ]; then
+  cargo install --locked --quiet --debug --root "$tools/cargo-bundle-licenses" cargo-bundle-licenses@5.0.0
 fi
 exit "$code"

@@ -26,6 +26,7 @@ debian_packages() {
       'tomcat10-examples /usr/share/tomcat10-examples' ;;
     arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \
       'qemu-user qemu-aarch64' ;;
+    release) echo 'docker-registry docker-registry' ;;
     fuzz) echo 'g++ g++' ;;
   esac
 }

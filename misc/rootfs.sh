@@ -28,10 +28,35 @@ libraries_of() {
   sed -n 's/[^/]*\(\/[^ ]*\).*/\1/p' <<<"$listing"
 }
 
+# Copies the licence of the host's package that has this file, and records the package's version, by which its source is found.
+add_notice_of() {
+  local file package notices=$root/usr/share/doc
+  file=$(realpath "$1")
+  # dpkg may know a file in /usr/lib by its path in /lib.
+  package=$(dpkg-query --search "$file" "${file#/usr}" 2>/dev/null | grep -v diversion | sed -n '1s/: .*//p') || true
+
+  if [ -n "$package" ] && [ -e "/usr/share/doc/${package%:*}/copyright" ]; then
+    install -D -m 644 -t "$notices/${package%:*}" "/usr/share/doc/${package%:*}/copyright"
+    cp -R /usr/share/common-licenses "$root/usr/share"
+    {
+      grep -E '^(PRETTY_NAME|HOME_URL)=' /etc/os-release
+      dpkg-query --show --showformat='apt-get source ${source:Package}=${source:Version}\n' "$package"
+    } >"$notices/${package%:*}/source"
+  elif package=$(rpm --query --file --queryformat '%{NAME}' "$file" 2>/dev/null) && [ -d "/usr/share/licenses/$package" ]; then
+    cp -RL "/usr/share/licenses/$package" "$notices"
+    rpm --query --file --queryformat '%{SOURCERPM}\n' "$file" >"$notices/$package/source"
+  else
+    echo "image: found no licence for $1: add it before you distribute the image" >&2
+  fi
+}
+
 # Copies files to the same paths in the image, where the copied loader looks for them.
 add() {
   local file
-  for file in "$@"; do install -D -m 755 "$file" "$root$file"; done
+  for file in "$@"; do
+    install -D -m 755 "$file" "$root$file"
+    add_notice_of "$file"
+  done
 }
 
 add_libraries_of() {
@@ -68,10 +93,12 @@ add_ca_roots() {
   grep -qs -- '-----BEGIN CERTIFICATE-----' "$bundle" ||
     die "$bundle has no CA roots: install ca-certificates, or set SSL_CERT_FILE to a PEM bundle"
   install -D -m 644 "$bundle" "$root/etc/ssl/certs/ca-certificates.crt"
+  # The bundle is generated, so no package lists it. This program comes in one package with the certificates.
+  add_notice_of "$(PATH=$PATH:/usr/sbin command -v update-ca-certificates update-ca-trust || echo "$bundle")"
 }
 
 umask 022
-mkdir -p "$root"/{usr/bin,etc,data,backups,tmp}
+mkdir -p "$root"/{usr/bin,usr/share/doc,etc,data,backups,tmp}
 # A new volume gets the mode of its directory here, and must be writable for any `user` of the container.
 chmod 1777 "$root"/{data,backups,tmp}
 add_ca_roots
@@ -79,7 +106,7 @@ add_nss_modules
 add_libraries_of "$binary"
 "$here/misc/strip.sh" "$binary" "$root/usr/bin/roo"
 chmod 755 "$root/usr/bin/roo"
-install -D -m 644 -t "$root/usr/share/doc/roo" "$here"/LICENSE-*
+install -D -m 644 -t "$root/usr/share/doc/roo" "$here"/LICENSE-* "$here/misc/THIRD-PARTY-NOTICES"
 printf 'root:x:0:0:root:/data:/usr/bin/roo\nnobody:x:65534:65534:nobody:/:/usr/bin/roo\n' >"$root/etc/passwd"
 printf 'root:x:0:\nnogroup:x:65534:\n' >"$root/etc/group"
 printf 'hosts: files dns\n' >"$root/etc/nsswitch.conf"

@@ -14,7 +14,7 @@ export ROO_SEED=${ROO_SEED:-$SRANDOM}
 export PROPTEST_RNG_SEED=$ROO_SEED
 echo "repeat with ROO_SEED=$ROO_SEED"
 
-all="build units apps issuers years membership safety imports released shipped arm64 siege chaos swarm stack small podman counterparts"
+all="build units apps issuers years membership safety imports released shipped arm64 siege chaos swarm stack small podman counterparts publish website"
 
 # The stack file on this machine's own Docker daemon.
 stack() {
@@ -112,6 +112,15 @@ arm64() {
   ROO_ARM64_BIN=$binary cargo_test --test e2e -- --ignored arm64::
 }
 
+# The scripts of the release workflow, against a registry on loopback.
+publish() {
+  if [ "$(uname -m)" != x86_64 ] || ! docker info >/dev/null 2>&1; then
+    echo "this part needs a Docker daemon on x86-64"
+    return 77
+  fi
+  misc/install.sh release && tests/release/publish.sh "${ROO_BIN:-target/release/roo}"
+}
+
 run() {
   case $1 in
     build) build ;;
@@ -132,6 +141,8 @@ run() {
     small) small ;;
     podman) podman_tutorial ;;
     counterparts) counterparts ;;
+    publish) publish ;;
+    website) make docs && misc/isolate.sh "$tools/python/bin/python" -B tests/release/website.py target/manual ;;
   esac
 }
 

@@ -3,6 +3,8 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  # A run by hand tests, builds and checks everything, and publishes nothing.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -13,6 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: misc/check-tag.sh "$GITHUB_REF_NAME"
+        if: github.ref_type == 'tag'
 
   test:
     needs: tag
@@ -33,25 +36,37 @@ jobs:
           "$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)" make build
       # The image takes its C library and CA roots from this host.
       - run: sudo apt-get update && sudo apt-get install --yes libc6 libgcc-s1 ca-certificates
-      - run: misc/dist.sh target/release/roo target/dist roo:latest
+      - run: misc/dist.sh target/release/roo target/dist
+        env:
+          IMAGE: ghcr.io/${{ github.repository }}
+          DEBEMAIL: ${{ vars.MAINTAINER_EMAIL }}
+      - run: misc/check-dist.sh target/dist
       - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.runner }}
-          path: target/dist/roo*
+          path: target/dist
           if-no-files-found: error
 
   publish:
+    if: github.event_name == 'push'
     needs: [tag, test, dist]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      packages: write
     steps:
+      - uses: actions/checkout@v5
+      # One after the other, because both have the stack and Compose files.
       - uses: actions/download-artifact@v7
         with:
-          merge-multiple: true
-      - run: sha256sum roo* >SHA256SUMS
-      - run: gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes
-      - run: gh release upload --clobber "$GITHUB_REF_NAME" roo* SHA256SUMS
+          name: ubuntu-24.04
+          path: target/dist
+      - uses: actions/download-artifact@v7
+        with:
+          name: ubuntu-24.04-arm
+          path: target/dist
+      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+      - run: misc/publish.sh target/dist
     env:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}

@@ -84,7 +84,7 @@ fn advice(label: &str) -> String {
 
     let quoted: Vec<String> = suggestions(label).iter().map(|name| format!("'{name}'")).collect();
     if quoted.is_empty() {
-        return "The manual's page on Docker labels lists all labels".to_owned();
+        return "The manual's page docs/reference/labels.md lists all labels".to_owned();
     }
     format!("Did you mean {}?", suggest::alternatives(quoted))
 }

@@ -119,7 +119,7 @@ impl<'a> Input<'a> {
         if !meant.is_empty() {
             format!(". Did you mean {}?", suggest::alternatives(meant))
         } else if is_top_level {
-            ": the manual's page \"Route document\" lists all fields".to_owned()
+            ": the manual's page docs/reference/route-document.md lists all fields".to_owned()
         } else {
             format!(": use {}", known.join(", "))
         }

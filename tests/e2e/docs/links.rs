@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 
 use super::repository::{absolute, files, pages, read};
+use crate::support::page::normal_blanks;
 use crate::support::{Result, ensure};
 
 const INDEX: &str = "docs/README.md";
@@ -55,6 +56,24 @@ fn every_page_that_code_and_scripts_mention_exists() -> Result<()> {
         }
     }
     ensure!(count > 10 && broken.is_empty(), "{}", broken.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn a_message_that_cites_the_manual_names_its_page() -> Result<()> {
+    let mut vague = Vec::new();
+    for name in ["roo", "roo-acme", "roo-discovery", "roo-docker", "roo-import", "roo-kv", "roo-proxy"] {
+        for path in files(&format!("{name}/src"))?.iter().filter(|path| path.ends_with(".rs")) {
+            let source = read(path)?.replace("\\\n", "");
+            for line in source.lines().filter(|line| line.contains("manual") && !line.trim().starts_with("//")) {
+                let line = normal_blanks(line);
+                if line.contains("he manual") && !line.contains(".md") {
+                    vague.push(format!("{path}: {line}"));
+                }
+            }
+        }
+    }
+    ensure!(vague.is_empty(), "{}", vague.join("\n"));
     Ok(())
 }
 

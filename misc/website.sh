@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# Renders the manual as a website with a search, by mdBook: `misc/website.sh DIRECTORY`. It replaces the directory's content.
+set -euo pipefail
+out=$(realpath --canonicalize-missing "${1:?usage: misc/website.sh DIRECTORY}")
+cd "$(dirname "$0")/.."
+
+book=$(mktemp -d)
+trap 'rm -rf "$book"' EXIT
+
+# The sections of the manual's index with the pages that each links to, and then the pages outside docs/.
+outline() {
+  printf '%s\n' README.md docs/README.md
+  grep -oP '^#\K# .*|\]\(\K\w[^):#]*\.md' docs/README.md | sed '/^#/!s|^|docs/|'
+  printf '%s\n' {ARCHITECTURE,BENCHMARKS,CONTRIBUTING,SECURITY}.md tests/fixtures/README.md
+}
+
+# mdBook's table of contents, which may list a page only once.
+summary() {
+  local line
+  echo '# Summary'
+  outline | awk '!seen[$0]++' | while read -r line; do
+    case $line in
+      '#'*) printf '\n%s\n\n' "$line" ;;
+      *) echo "- [$(grep -m 1 -oP '^# \K.*' "$line")]($line)" ;;
+    esac
+  done
+}
+
+misc/copy-manual.sh "$book/src"
+cp misc/book.toml "$book"
+install -D -m 644 roo/src/features/dashboard/assets/logo.svg "$book/theme/favicon.svg"
+summary >"$book/src/SUMMARY.md"
+PATH=$HOME/.cache/roo/tools/mdbook/bin:$PATH mdbook build "$book" --dest-dir "$out"
+echo "open $out/index.html"
