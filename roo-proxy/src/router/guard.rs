@@ -1,7 +1,7 @@
 //! Decides whether a request reaches something that a stricter rule covers.
 //!
 //! Spellings, rewrites, files and scripts list the other paths of a resource. [`GuardCheck::bypassed_rule`] finds the rules of such a
-//! path, and [`scope`] says which of their guards count. `docs/reference/protected-paths.md` prints that table. [`except`] keeps a
+//! path, and [`scope`] says which of their guards count. `guard/scope.md` prints that table. [`except`] keeps a
 //! request within the exceptions of its policies.
 //!
 //! In the examples, a *restricted* path has a login or a client list, and a *hidden* path has a fixed error. Rules share their

@@ -1,4 +1,9 @@
 //! The ways in which a path can be spelled, and the ways in which upstreams may read it.
+//!
+//! - Roo always decodes letters, digits and other unreserved characters, so `/%61dmin` is `/admin`.
+//! - In the *cleaned* path, `//` is merged, `.` and `..` are resolved, and `%2F` is decoded.
+//! - An application may also decode the path once or twice, read `\` as `/`, drop `;…`, or read `//x/admin` as a host
+//!   and a path. It may ignore upper and lower case, final dots and a final slash.
 
 use std::borrow::Cow;
 

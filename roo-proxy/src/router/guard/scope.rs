@@ -1,4 +1,6 @@
 //! Which guards of another rule count for a request. The [parent module](super) explains the terms of the examples.
+//!
+//! `scope.md` beside this file has an example for each kind of path and guard, and a test sends each of them.
 
 use super::{AliasKind, GuardCheck};
 use crate::route::Access;

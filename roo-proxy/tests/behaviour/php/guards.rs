@@ -35,10 +35,10 @@ impl Php {
 }
 
 #[tokio::test]
-async fn every_cell_of_the_table_in_the_manual_holds() {
+async fn every_cell_of_the_table_of_guards_holds() {
     let php = Php::start(&["index.php", "b.php", "admin/index.php", "a.html", "a.html.gz", "docs/index.html"]);
     let open = json!({"files": {"root": php.root.path(), "index": "index.html", "try": "{path}.html"}});
-    let page = include_str!("../../../../docs/reference/protected-paths.md");
+    let page = include_str!("../../../src/router/guard/scope.md");
     let rows: Vec<_> = page.lines().filter(|line| line.contains(" | `/")).collect();
     assert!(rows.len() > 10);
     for row in rows {

@@ -1,4 +1,10 @@
 //! The one list by which a route finds a file or a script: `files.lookup`, or what the other fields make of it.
+//!
+//! - `files.lookup` replaces steps 1 to 3 of the default order in `docs/reference/file-lookup.md`, and for FastCGI also
+//!   steps 4 and 6.
+//! - The path is simplified first, so that `/a//./b` becomes `/a/b`, unless the simplified path belongs to another
+//!   route.
+//! - If `PATH_INFO` contains `..` or a control character, the client gets 404.
 
 use std::borrow::Cow;
 
