@@ -27,7 +27,7 @@ summary() {
 }
 
 misc/copy-manual.sh "$book/src"
-cp misc/book.toml "$book"
+cp misc/book.{toml,css} "$book"
 install -D -m 644 roo/src/features/dashboard/assets/logo.svg "$book/theme/favicon.svg"
 summary >"$book/src/SUMMARY.md"
 PATH=$HOME/.cache/roo/tools/mdbook/bin:$PATH mdbook build "$book" --dest-dir "$out"

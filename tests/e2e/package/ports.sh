@@ -63,7 +63,7 @@ start node1
 eventually cli node1 kv put greeting hello
 
 echo "a second node joins"
-cli node1 secret show >secret
+cli node1 secret show >roo.secret
 kill "$!"
 wait "$!"
 echo ROO_PEERS=10.0.0.2 >>node1/etc/default/roo
@@ -71,9 +71,9 @@ start node1
 [ "$(open_ports node1)" = "80 443 6300" ]
 
 configure node2
-printf '%s\n' ROO_PEERS=10.0.0.1 "ROO_SECRET_FILE=$PWD/secret" >>node2/etc/default/roo
+printf '%s\n' ROO_PEERS=10.0.0.1 "ROO_SECRET_FILE=$PWD/roo.secret" >>node2/etc/default/roo
 start node2
-export ROO_SECRET_FILE=$PWD/secret
+export ROO_SECRET_FILE=$PWD/roo.secret
 [ "$(eventually cli node2 kv get greeting)" = hello ]
 eventually cli node2 kv put greeting again
 [[ $(eventually cli node2 node ls) == *10.0.0.1:6300* ]]
