@@ -66,7 +66,7 @@ echo "a second node joins"
 cli node1 secret show >roo.secret
 kill "$!"
 wait "$!"
-echo ROO_PEERS=10.0.0.2 >>node1/etc/default/roo
+printf '%s\n' ROO_PEERS=10.0.0.2 "ROO_SECRET_FILE=$PWD/roo.secret" >>node1/etc/default/roo
 start node1
 [ "$(open_ports node1)" = "80 443 6300" ]
 
