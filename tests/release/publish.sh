@@ -38,8 +38,12 @@ IMAGE=$registry/$GH_REPO "$misc/dist.sh" "$binary" dist
 echo "nothing is published while an architecture is missing"
 if "$misc/publish.sh" dist || [ -e gh.log ] || [ -e registry ]; then exit 1; fi
 
-tar --create registry.yml | docker import --platform linux/arm64 - "$image"
-docker save "$image" | gzip >"dist/roo-$version-linux-arm64.image.tar.gz"
+# Docker 20.10 ignores `import --platform`, so this writes the image archive itself.
+tar --create --file layer.tar registry.yml
+layer=sha256:$(sha256sum layer.tar | cut -c 1-64)
+jq -n --arg layer "$layer" '{architecture: "arm64", os: "linux", rootfs: {type: "layers", diff_ids: [$layer]}}' >config.json
+jq -n --arg image "$image" '[{Config: "config.json", RepoTags: [$image], Layers: ["layer.tar"]}]' >manifest.json
+tar --create --gzip --file "dist/roo-$version-linux-arm64.image.tar.gz" manifest.json config.json layer.tar
 touch "dist/roo-$version-linux-arm64.tar.gz" "dist/roo_${version}_arm64.deb"
 
 echo "a second run publishes the same release"
