@@ -19,16 +19,17 @@ alone="swarm siege"
 # The modules of `e2e` that the part `main` runs.
 main_modules='^(main_job|released_data)::'
 
-# suite TARGET OPTION...: runs the tests of a cargo target, without those whose needs this machine lacks.
+# suite TARGET OPTION...: runs the tests of a cargo target or of `units`, without those whose needs this machine lacks.
 # The variables `only` and `except` select tests by a regular expression.
 suite() {
-  local names unmet skips
-  mapfile -t names < <(cargo_test --quiet --test "$1" -- --list | sed -n 's/: test$//p')
+  local names unmet skips selection=(--test "$1")
+  [ "$1" != units ] || selection=(--lib --bins --test program --test released_types)
+  mapfile -t names < <(cargo_test --quiet "${selection[@]}" -- --list | sed -n 's/: test$//p')
   unmet=$(unmet_needs "$1" "${names[@]}") || return
   mapfile -t names < <(printf '%s\n' "${names[@]}" | grep -E "${only:-.}" | grep -vE "${except:-^$}")
   grep -wFf <(printf '%s\n' "${names[@]}") <<<"$unmet"
   mapfile -t skips < <(awk -F '\t' 'NF { print "--skip=" $2 }' <<<"$unmet")
-  cargo_test --test "$1" -- --exact "${skips[@]}" "${@:2}" "${names[@]}"
+  cargo_test "${selection[@]}" -- --exact "${skips[@]}" "${@:2}" "${names[@]}"
 }
 
 install_tools() {
@@ -39,7 +40,7 @@ install_tools() {
 run() {
   case $1 in
     scripts) misc/check.sh ;;
-    units) cargo_test --lib --bins --test program --test released_types && cargo_test --doc ;;
+    units) suite units && cargo_test --doc ;;
     proxy) suite behaviour --test-threads=4 ;;
     docker) suite engine --test-threads=4 ;;
     acme) suite issuing --test-threads=4 ;;
