@@ -36,6 +36,9 @@ pub async fn the_guide_holds(fleet: &mut Fleet) -> Result<()> {
             // The page says to run the printed command on the other machine.
             let line = printed.lines().find(|line| line.contains("docker swarm join --token"));
             script(other, line.context("no command")?.trim()).await?;
+        } else if block.body.contains("docker volume rm") {
+            // The page says to run this block on every machine.
+            until("the other machine has removed its volume", async || run(other, &function, block).await).await?;
         } else if block.body.contains("docker network create") {
             deploy::origin(first, "probe", &["--label", &format!("roo.host={PROBE}")]).await?;
         } else if block.body.contains("docker node ls -q") {
