@@ -18,10 +18,10 @@ use crate::router::spelling::below;
 use crate::router::{Entry, RouteTable, RuleFinding};
 
 /// A path segment, and a label of a host name, that no site is likely to have.
-const UNUSED_NAME: &str = "rooexample";
+pub(super) const UNUSED_NAME: &str = "rooexample";
 
 /// A disk that does not respond must not hold up a write or `roo status`.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the paths in the `except` of policies do, with the files of this node.
 #[derive(Debug, Default)]
@@ -31,6 +31,8 @@ pub struct ExceptionFindings {
     pub ineffective: Vec<RuleFinding>,
     /// The excepted paths at which a script for other paths runs without the policy. That may be intended.
     pub open_scripts: Vec<RuleFinding>,
+    /// The rules and items of `ineffective` that open nothing: the path below them keeps the policy too.
+    pub unopened: Vec<(RuleKey, Exception)>,
 }
 
 impl Control {
@@ -70,6 +72,10 @@ impl Control {
         // The files of a directory are open even if it has no page, and a missing file below the path is rightly closed.
         if let Some(own) = own.as_ref().filter(|own| excepted.applies(own) && own.fallback != Fallback::AtDirectory) {
             found.ineffective.push(excepted.ineffective(own));
+            let has_rewrites = !excepted.entry.route.settings().rewrites.is_empty();
+            if !has_rewrites && child.as_ref().is_some_and(|child| excepted.applies(child)) {
+                found.unopened.push((excepted.key.clone(), excepted.item.clone()));
+            }
         } else if child.as_ref().is_some_and(|child| excepted.applies(child) && child.fallback == Fallback::None) {
             found.ineffective.push(excepted.ineffective_below());
         }
@@ -89,7 +95,7 @@ fn excepted_paths<'a>(table: &'a RouteTable, host: Option<&'a HostPattern>) -> V
                 let Exception::Requests(_, path) = item else { continue };
                 // The rule may lie below the item.
                 let path = path.max(&key.path).without_final_slash();
-                paths.push(ExceptedPath { key, entry: &rule.entry, exceptions, path });
+                paths.push(ExceptedPath { key, entry: &rule.entry, exceptions, item, path });
             }
         }
     }
@@ -107,6 +113,7 @@ struct ExceptedPath<'a> {
     key: &'a RuleKey,
     entry: &'a Entry,
     exceptions: &'a Exceptions,
+    item: &'a Exception,
     /// Without a final slash.
     path: &'a str,
 }
@@ -114,14 +121,7 @@ struct ExceptedPath<'a> {
 impl ExceptedPath<'_> {
     /// `None` unless the rule serves a `GET` of `path`.
     async fn trace(&self, control: &Control, table: &RouteTable, path: String) -> Option<Trace> {
-        let origin = &self.key.origin;
-        let host = match &origin.host {
-            host if host.is_any() => HostName::parse(UNUSED_NAME).ok()?,
-            HostPattern::Wildcard(parent) => HostName::parse(&format!("{UNUSED_NAME}.{parent}")).ok()?,
-            HostPattern::Exact(name) => name.clone(),
-        };
-
-        let request = ExplainRequest { path, ..ExplainRequest::new(origin.scheme, host, origin.port) };
+        let request = request_for(self.key, path)?;
         let trace = control.trace(table, &request).await;
 
         let is_served = trace.entry.as_ref()?.origin == self.entry.origin && trace.explained.refusal.is_none();
@@ -190,6 +190,17 @@ impl ExceptedPath<'_> {
     }
 }
 
-fn encoded(path: &str) -> String {
+/// A `GET` of `path` at the origin of a rule.
+pub(super) fn request_for(key: &RuleKey, path: String) -> Option<ExplainRequest> {
+    let origin = &key.origin;
+    let host = match &origin.host {
+        host if host.is_any() => HostName::parse(UNUSED_NAME).ok()?,
+        HostPattern::Wildcard(parent) => HostName::parse(&format!("{UNUSED_NAME}.{parent}")).ok()?,
+        HostPattern::Exact(name) => name.clone(),
+    };
+    Some(ExplainRequest { path, ..ExplainRequest::new(origin.scheme, host, origin.port) })
+}
+
+pub(super) fn encoded(path: &str) -> String {
     utf8_percent_encode(path, SPECIAL).to_string()
 }

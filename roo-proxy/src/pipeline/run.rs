@@ -55,6 +55,10 @@ impl<'a> PolicyRun<'a> {
         (entry, target): (&'a Entry, &'a Target),
         id: &'a RequestId,
     ) -> Option<Box<PolicyRun<'a>>> {
+        if client.is_first_from_relay {
+            client.worker.shared.admission.relays.record_visitor();
+        }
+
         let chain: &[Box<dyn Policy>] = match policies::of(entry, &client.worker.shared.config) {
             Some(chain) => chain,
             None if wake::is_scaled(&client.worker, entry) => &[],

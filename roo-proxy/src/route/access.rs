@@ -192,6 +192,21 @@ impl RouteDocument {
         self.client_tls.ca.is_some() || self.restricts_access() && self.access().refuses_strangers()
     }
 
+    /// Whether a client needs a login, an address on an allow list, or a certificate. Deny lists and countries do not count.
+    pub(crate) fn is_private(&self) -> bool {
+        let is_private = |path: &str| path.starts_with("auth.") || matches!(path, "allow_clients" | "allow_lists");
+        let needs_certificate = self.client_tls.ca.is_some() && !self.client_tls.optional;
+        needs_certificate || self.restricts_access() && self.access().fields().map(Field::path).any(is_private)
+    }
+
+    /// The fields with a [protection](Field::protection) that it has.
+    pub(crate) fn protections(&self) -> Vec<&'static Field> {
+        let settings = self.settings_tree();
+        let access = Access::of(&settings);
+        let all = fields::all().iter().filter(|field| field.protection().is_some());
+        all.filter(|field| access.has(field) || settings.at(field.path()).is_on()).collect()
+    }
+
     /// Whether it has single sign-on that admits no bearer token, and so no request over plain HTTP.
     pub fn needs_https_login(&self) -> bool {
         self.extension.at(fields::keys::OIDC.path()).is_some_and(|oidc| !oidc["bearer_audience"].is_on())

@@ -41,6 +41,11 @@ impl<'a> MatchInput<'a> {
         exceptions.has_path(&self.target.canonical()) || exceptions.has_client(self.client)
     }
 
+    /// Whether another client would get the policy for the same path.
+    pub(crate) fn is_excepted_by_client_only(&self, exceptions: &Exceptions) -> bool {
+        !exceptions.has_path(&self.target.canonical()) && exceptions.has_client(self.client)
+    }
+
     /// For a CORS preflight, the request that it asks about.
     pub(super) fn of_preflight(&self) -> Option<MatchInput<'a>> {
         preflight_method(self.request).map(|method| MatchInput { method, ..*self })
@@ -183,6 +188,14 @@ fn has<'a>(mut values: impl Iterator<Item = Cow<'a, [u8]>>, wanted: &ValueMatch)
 pub(crate) fn tests_path(conditions: &Match) -> bool {
     let Match { exact, prefix, regex, not, any, all, .. } = conditions;
     exact.is_some() || prefix.is_some() || regex.is_some() || not.iter().chain(any).chain(all).any(tests_path)
+}
+
+/// The lists in `clients` at any depth: those that select requests, or with `is_negated` those that `not` leaves out.
+pub(crate) fn client_lists(conditions: &Match, is_negated: bool) -> Vec<&[ipnet::IpNet]> {
+    let own = Some(conditions.clients.as_slice()).filter(|list| !is_negated && !list.is_empty());
+    let nested = conditions.any.iter().chain(&conditions.all).flat_map(|inner| client_lists(inner, is_negated));
+    let negated = conditions.not.iter().flat_map(|inner| client_lists(inner, !is_negated));
+    own.into_iter().chain(nested).chain(negated).collect()
 }
 
 impl fmt::Display for Mismatch<'_> {

@@ -45,6 +45,8 @@ pub(crate) struct Entry {
     /// See [`exceptions`](super::exceptions).
     pub(super) derived: Box<[Arc<Entry>]>,
     pub(crate) lifted: Lifted,
+    /// Whether it is derived from a rule that [is private](RouteDocument::is_private).
+    pub(crate) has_private_base: bool,
     /// The state of its limits, shared with the rules that are derived from it. The types belong to `pipeline`.
     pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
     /// What `max_connections` or `max_in_flight` counts. It outlives an edit, as connections and requests do.
@@ -69,6 +71,11 @@ impl Entry {
         host.is_some_and(|host| host.is_any() || matches!(host, HostPattern::Wildcard(_)))
     }
 
+    /// Whether it answers with a fixed error.
+    pub(crate) fn is_block(&self) -> bool {
+        self.route.has(keys::RESPOND_STATUS) && self.route.get(keys::RESPOND_STATUS).as_u16() >= 400
+    }
+
     /// Call it last: the derived rules copy from this one.
     pub(super) fn with_derived(self, (lifted, derived): (Lifted, Derived)) -> Entry {
         let derive = |(lifted, route): (Lifted, RouteDocument)| {
@@ -79,6 +86,7 @@ impl Entry {
                 foreign_identity: all.filter(|name| !own.contains(name)).collect(),
                 key: self.key.clone(),
                 lifted,
+                has_private_base: self.route.is_private(),
                 counters: self.counters.clone(),
                 open: self.open.clone(),
                 ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
@@ -94,7 +102,7 @@ impl Entry {
     }
 
     /// This entry, and those that are derived from it.
-    pub(super) fn versions(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Entry> {
         std::iter::once(self).chain(self.derived.iter().map(|entry| &**entry))
     }
 
@@ -149,6 +157,7 @@ impl Entry {
             key: None,
             derived: Box::default(),
             lifted: Lifted::new(),
+            has_private_base: false,
             counters: Arc::default(),
             open: Arc::default(),
             measures: OnceLock::new(),

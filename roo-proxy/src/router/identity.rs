@@ -14,6 +14,9 @@ use crate::route::policy::placeholders::{Piece, pieces};
 pub(crate) const OIDC_HEADERS: [&str; 4] =
     ["x-forwarded-user", "x-forwarded-email", "x-forwarded-groups", "x-forwarded-preferred-username"];
 
+/// The certificate of a client of `client_tls.ca` (RFC 9440).
+pub(crate) const CLIENT_CERT_HEADERS: [&str; 2] = ["client-cert", "client-cert-chain"];
+
 impl HostRoutes {
     /// Tells each rule which identity headers only other rules of the host set.
     pub(super) fn share_identity_headers(&mut self) {
@@ -53,5 +56,8 @@ pub(super) fn identity_headers(route: &RouteDocument) -> Vec<HeaderName> {
     }
     // A service verifies `Authorization` and `Cookie` itself, and every rule needs the headers that Roo adds.
     names.retain(|name| matches!(Field::new(name.as_ref(), b"").kind, Kind::EndToEnd | Kind::Claim(Claim::Other)));
+    if route.client_tls.ca.is_some() {
+        names.extend(CLIENT_CERT_HEADERS.map(HeaderName::from_static));
+    }
     names
 }

@@ -14,6 +14,7 @@ pub(crate) mod identity;
 pub(crate) mod index;
 pub(crate) mod listener;
 pub(crate) mod metrics;
+mod openings;
 mod origin_settings;
 mod origin_warnings;
 mod policies;
@@ -54,6 +55,8 @@ pub struct RouteTable {
     aliases: Shared<HostName, HostPattern>,
     /// The rule with `domains.ask` of each host that has one.
     asking: Shared<HostPattern, Arc<Entry>>,
+    /// The hosts with a rule that restricts access or asks for client certificates.
+    protected_hosts: Shared<HostPattern, ()>,
     policies: NamedPolicies,
     streams: streams::Streams,
     len: usize,
@@ -88,6 +91,7 @@ impl RouteTable {
             wildcard: shared(),
             aliases: shared(),
             asking: shared(),
+            protected_hosts: shared(),
             policies: NamedPolicies::new(),
             streams: streams::Streams::default(),
             len: 0,
@@ -184,6 +188,11 @@ impl RouteTable {
         let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
         routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
         routes.share_identity_headers();
+        if routes.http.is_protected() || routes.https.is_protected() {
+            self.protected_hosts.insert_mut(origin.host.clone(), ());
+        } else {
+            self.protected_hosts.remove_mut(&origin.host);
+        }
         let (hosts, name) = self.hosts_mut(&origin.host);
         if routes.is_empty() {
             hosts.remove_mut(name);

@@ -115,14 +115,19 @@ impl RouteTable {
     }
 }
 
-fn is_login(field: &Field) -> bool {
+pub(super) fn is_login(field: &Field) -> bool {
     field.path().starts_with("auth.")
+}
+
+/// Whether some requests reach an upstream or files.
+pub(super) fn forwards(rule: &Rule) -> bool {
+    rule.entry.route.upstreams().next().is_some()
+        && rule.settings().redirects.iter().all(|redirect| redirect.from.is_some())
 }
 
 /// How some version of `rule` is less strict than `theirs`. A login or a list of its `own` differs on purpose.
 fn lack(rule: &Rule, own: &Access, theirs: &Access) -> Option<String> {
-    let forwards = rule.entry.route.upstreams().next().is_some()
-        && rule.settings().redirects.iter().all(|redirect| redirect.from.is_some());
+    let forwards = forwards(rule);
     let is_meant = |field: &Field| own.is_public() || own.has(field) || is_login(field) && own.fields().any(is_login);
     rule.entry.versions().filter(|_| forwards).map(|version| version.route.access()).find_map(|access| {
         let field = access.weaker_fields(theirs).into_iter().find(|field| !is_meant(field))?;
@@ -136,12 +141,12 @@ fn excluded(rules: &Rules) -> BTreeSet<u64> {
     members.filter(|member| member.is_excluded).map(|member| member.entry.id).collect()
 }
 
-fn is_within(inner: &Rule, outer: &Rule) -> bool {
+pub(super) fn is_within(inner: &Rule, outer: &Rule) -> bool {
     inner.key().path.as_str().starts_with(outer.key().path.as_str())
 }
 
 /// Whether `open` is tried before `other`, for some path of `other`.
-fn precedes(open: &Rule, other: &Rule) -> bool {
+pub(super) fn precedes(open: &Rule, other: &Rule) -> bool {
     if other.settings().weight == Some(0)
         && shares_requests((open.key(), &open.entry.route), (other.key(), &other.entry.route))
     {
@@ -161,7 +166,7 @@ fn precedes(open: &Rule, other: &Rule) -> bool {
 }
 
 /// Whether `open`, one of the `http` rules, serves paths of `other`.
-fn is_twin(http: &Rules, open: &Rule, other: &Rule) -> bool {
+pub(super) fn is_twin(http: &Rules, open: &Rule, other: &Rule) -> bool {
     let is_covered =
         || http.iter().any(|rule| rule.key().path == other.key().path && rule.key().name == other.key().name);
     is_within(open, other) && (other.key().name.is_none() || !is_covered())

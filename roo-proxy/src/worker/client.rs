@@ -29,6 +29,8 @@ pub(crate) struct Client {
     pub(crate) asked: Cell<u64>,
     /// Each response that is read ahead holds a clone.
     pub(crate) read_aheads: std::cell::OnceCell<Rc<()>>,
+    /// Whether it comes from a relay that has had no visitor yet.
+    pub(crate) is_first_from_relay: bool,
     open: ConnectionPermit,
 }
 
@@ -41,7 +43,8 @@ impl Client {
         tls: Option<ClientTls>,
     ) -> Rc<Client> {
         let (recent, asked, read_aheads) = Default::default();
-        Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, open })
+        let is_first_from_relay = !peer.trusted && worker.shared.admission.relays.awaits(peer.ends.source.ip());
+        Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, is_first_from_relay, open })
     }
 
     /// Whether it is connected to the dispatch listener.

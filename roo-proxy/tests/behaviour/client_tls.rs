@@ -147,6 +147,36 @@ async fn a_route_may_ask_for_a_certificate() {
 }
 
 #[tokio::test]
+async fn behind_a_trusted_proxy_a_certificate_cannot_be_forged_and_makes_the_response_private() {
+    let bench = Bench::with(Config { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..Config::default() });
+    let upstream = Upstream::echo("a").await;
+    let clients = Authority::new();
+    bench.routes(&[
+        ("must.test:https", route(&upstream, json!({ "ca": clients.pem() }))),
+        ("may.test:https", route(&upstream, json!({ "ca": clients.pem(), "optional": true }))),
+        ("may.test:http", upstream.url()),
+        ("open.test:https", upstream.url()),
+    ]);
+    let known = clients.issue(&["one.test"]).1;
+    let verified = format!(":{}:", STANDARD.encode(&known.cert[0]));
+    let forged = "Client-Cert: :AAAA:\r\nclient-cert-chain: :AAAA:\r\n";
+
+    for (name, shows) in [("may.test", None), ("may.test", Some(&known)), ("must.test", Some(&known))] {
+        let answer = ask(&bench, &client(&bench, TLS13, shows.cloned()), name, forged).await;
+        assert_eq!(told(&seen(&answer).unwrap()), shows.map(|_| verified.as_str()), "{name}");
+        assert_eq!(answer.unwrap().0.to_lowercase().contains("cache-control: private"), shows.is_some(), "{name}");
+    }
+
+    let plain =
+        raw(bench.http, &format!("GET / HTTP/1.1\r\nHost: may.test\r\n{forged}Connection: close\r\n\r\n")).await;
+    assert!(status(&plain) == 200 && !plain.contains(":AAAA:"), "{plain}");
+
+    // Where Roo asks for no certificate, a load balancer may verify it.
+    let answer = ask(&bench, &client(&bench, TLS13, None), "open.test", "Client-Cert: :AAAA:\r\n").await;
+    assert_eq!(told(&seen(&answer).unwrap()), Some(":AAAA:"));
+}
+
+#[tokio::test]
 async fn a_certificate_is_shown_every_time() {
     let (bench, upstream, clients) = (Bench::start(), Upstream::echo("a").await, Authority::new());
     bench.routes(&[

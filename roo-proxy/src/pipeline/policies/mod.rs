@@ -5,6 +5,7 @@ mod auth;
 pub(super) mod ban;
 mod body_limit;
 pub(super) mod cache;
+mod client_cert;
 mod client_rules;
 mod clients;
 mod closed;
@@ -19,6 +20,7 @@ mod in_flight;
 mod location;
 mod maintenance;
 mod node_wide;
+mod private_response;
 mod rate_limit;
 mod redirect;
 mod respond;
@@ -56,6 +58,7 @@ const POLICIES: &[Compile] = &[
     maintenance::compile,
     redirect::compile,
     body_limit::compile,
+    client_cert::compile,
     auth::identity::compile,
     auth::basic::compile,
     auth::jwt::compile,
@@ -127,6 +130,7 @@ pub(super) fn of<'a>(entry: &'a Entry, config: &Config) -> Option<&'a Chain> {
         let own = POLICIES.iter().filter_map(|compile| compile(entry));
         // The cache comes after every guard, those of the node included.
         let last = cache::compile(entry).into_iter().chain(in_flight::compile_after_cache(entry));
+        let last = last.chain(private_response::compile(entry, config));
         let chain: Chain = own.chain(node_wide::compile(entry, config)).chain(last).collect();
         if chain.is_empty() { None } else { Some(Box::new(chain)) }
     });

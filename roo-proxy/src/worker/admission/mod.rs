@@ -4,6 +4,7 @@ pub(crate) mod banned;
 pub(crate) mod bans;
 pub(crate) mod countries;
 pub(crate) mod networks;
+mod relays;
 pub(crate) mod rules;
 
 use std::net::IpAddr;
@@ -27,6 +28,7 @@ pub(crate) struct Admission {
     /// By name. A list that was never fetched is missing.
     pub(crate) lists: ArcSwap<Map<String, Networks>>,
     pub(crate) countries: ArcSwapOption<Countries>,
+    pub(crate) relays: relays::WatchedRelays,
 }
 
 fn contains(networks: &[IpNet], address: IpAddr) -> bool {

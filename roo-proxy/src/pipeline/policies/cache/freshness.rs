@@ -110,7 +110,7 @@ impl CacheControl {
     }
 }
 
-fn split_outside_quotes(value: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(in crate::pipeline) fn split_outside_quotes(value: &[u8]) -> impl Iterator<Item = &[u8]> {
     // Unbalanced quotes must not hide a `private`.
     let has_pairs = value.iter().filter(|byte| **byte == b'"').count().is_multiple_of(2);
     let mut is_quoted = false;

@@ -1,0 +1,104 @@
+//! Open rules that lead to the application of a protected rule, under another name, port or scheme.
+
+use std::collections::{HashMap, HashSet};
+
+use super::backend::{Backend, backends, share_backend};
+use super::opening;
+use crate::route::host::HostPattern;
+use crate::route::origin::Scheme;
+use crate::router::conditions::client_lists;
+use crate::router::rules::Rule;
+use crate::router::warnings::{forwards, is_within};
+use crate::router::{HostRoutes, RouteTable, RuleFinding};
+
+const FIX: &str = "give it the same protection, or replace it with `roo domain add NAME --route HOST`, which shares \
+                   all settings; if it is open on purpose, set \"auth\": \"none\" (--no-auth)";
+
+impl RouteTable {
+    /// Those for which either rule belongs to `hosts`. It reads all rules only if one of `hosts` is protected.
+    pub(super) fn second_names(&self, hosts: &[&HostPattern]) -> Vec<RuleFinding> {
+        let own: Vec<&Rule> = self.rules_of_hosts(hosts.iter().copied()).collect();
+        let own_backends: HashSet<Backend<'_>> = own.iter().copied().flat_map(backends).collect();
+        let is_related = |rule: &&Rule| backends(rule).any(|backend| own_backends.contains(&backend));
+
+        let candidates = if hosts.iter().any(|host| self.protected_hosts.contains_key(*host)) {
+            self.all_rules().flat_map(|rules| rules.iter()).filter(is_related).collect()
+        } else {
+            own
+        };
+        let open: Vec<&Rule> = candidates.into_iter().filter(|rule| is_open(rule)).collect();
+        if open.is_empty() {
+            return Vec::new();
+        }
+
+        let related = self.rules_of_hosts(self.protected_hosts.keys()).filter(is_related);
+        let protected = by_backend(related.filter(|rule| rule.entry.route.is_private()).collect());
+        let findings = open.into_iter().filter_map(|rule| {
+            let mut others = backends(rule).filter_map(|backend| protected.get(&backend)).flatten();
+            let other = others.find(|other| self.bypasses(rule, other))?;
+            let problem = format!("is open, but leads to the same destination as the protected {}", other.key());
+            Some(opening(rule, other, &problem, FIX))
+        });
+        findings.collect()
+    }
+
+    fn rules_of_hosts<'a>(&'a self, hosts: impl Iterator<Item = &'a HostPattern>) -> impl Iterator<Item = &'a Rule> {
+        hosts.filter_map(|host| self.host(host)).flat_map(HostRoutes::origins).flat_map(|rules| rules.iter())
+    }
+
+    /// Whether `open` serves what `protected` protects.
+    fn bypasses(&self, open: &Rule, protected: &Rule) -> bool {
+        if has_lasting_finding(open, protected) || !share_backend(open, protected) {
+            return false;
+        }
+
+        // A host that has its own rule for `/admin` does not bypass the `/admin` of another host.
+        let is_counterpart = |rule: &Rule| {
+            rule.key() != open.key()
+                && !forwards_openly(rule)
+                && rule.key().path == protected.key().path
+                && rule.settings().matching == protected.settings().matching
+        };
+        if is_within(protected, open) {
+            return !self.rules_of(&open.key().origin).is_some_and(|rules| rules.iter().any(is_counterpart));
+        }
+        is_within(open, protected) || open.settings().changes_path() || protected.settings().changes_path()
+    }
+}
+
+/// Each list is sorted by key, so that a finding always names the same rule.
+fn by_backend(mut rules: Vec<&Rule>) -> HashMap<Backend<'_>, Vec<&Rule>> {
+    rules.sort_by(|a, b| a.key().cmp(b.key()));
+
+    let mut lists: HashMap<_, Vec<_>> = HashMap::new();
+    for rule in rules {
+        for backend in backends(rule) {
+            lists.entry(backend).or_default().push(rule);
+        }
+    }
+    lists
+}
+
+fn forwards_openly(rule: &Rule) -> bool {
+    forwards(rule) && rule.settings().closed.is_none() && !rule.entry.route.is_private()
+}
+
+/// Whether the rule serves strangers without saying so, by `"auth": "none"` or by an exception for its path.
+fn is_open(rule: &Rule) -> bool {
+    let settings = rule.settings();
+    let selects_clients = settings.matching.iter().any(|conditions| !client_lists(conditions, false).is_empty());
+    let is_excepted = rule.entry.lifted.iter().any(|exceptions| exceptions.is_guard);
+    settings.auth.is_none()
+        && settings.allow_clients.is_none()
+        && !selects_clients
+        && !is_excepted
+        && forwards_openly(rule)
+}
+
+/// Other findings compare the rules of one origin, and a host's HTTP rules with its HTTPS rules.
+fn has_lasting_finding(open: &Rule, protected: &Rule) -> bool {
+    let own = &open.key().origin;
+    let theirs = &protected.key().origin;
+    let is_http_twin = own.host == theirs.host && own.scheme == Scheme::Http && theirs.scheme == Scheme::Https;
+    own == theirs || is_http_twin && protected.entry.route.restricts_access()
+}
