@@ -55,7 +55,7 @@ mod watch;
 pub use boolean::parse_bool;
 pub use bootstrap::{BootstrapWait, check_bootstrap, confirm_bootstrap};
 pub use engine::model::Endpoint;
-pub use engine::published::Publication;
+pub use engine::published::{Publication, Relay};
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
 pub use installation::{TaskCommands, container_root, task_commands};
@@ -63,8 +63,8 @@ pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
-    Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, proxied_ipv6_ports, publication,
-    published_ports,
+    Kin, KinError, KinNetwork, Placement, PublishedPort, is_in_container, kin, meant, own_ports, placement,
+    proxied_ipv6_ports, publication, published_ports,
 };
 pub use roo_import::{
     Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors, traefik_differences,

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::engine::model::{Endpoint, OwnService};
-use crate::engine::published::Publication;
+use crate::engine::published::{Publication, Relay};
 use crate::engine::tls::Tls;
 use crate::engine::{Engine, EngineError};
 
@@ -175,11 +175,26 @@ pub async fn published_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Op
 }
 
 /// The TCP and UDP ports that this process's service publishes. `None` if it is no task, uses the host's network, or runs on a
-/// worker with ports in the routing mesh. Bounded as [`kin`] is.
+/// worker that does not know the ports in the routing mesh yet. Bounded as [`kin`] is.
 ///
 /// # Errors
 /// If the daemon fails.
 pub async fn publication(host: Option<&str>, tls: Option<&Tls>) -> Result<Option<Publication>, KinError> {
+    Ok(own_ports(host, tls).await?.filter(|own| own.is_task() && own.is_complete()))
+}
+
+/// Whether this process runs in a container of Docker or Podman.
+#[must_use]
+pub fn is_in_container() -> bool {
+    own_container().is_some()
+}
+
+/// The ports that this process's container or service publishes, with their relays. `None` outside the daemon's containers,
+/// and on the host's network. Bounded as [`kin`] is.
+///
+/// # Errors
+/// If the daemon fails.
+pub async fn own_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Option<Publication>, KinError> {
     let Some(container) = own_container() else { return Ok(None) };
     let engine = Engine::connect(host, tls)?;
     within(async {
@@ -191,15 +206,15 @@ pub async fn publication(host: Option<&str>, tls: Option<&Tls>) -> Result<Option
     .await
 }
 
-/// The TCP ports of this standalone container that are published on IPv6 although it has no IPv6 address. `docker-proxy`
+/// The TCP ports of this container that are published on IPv6 although it has no IPv6 address. `docker-proxy`
 /// relays their IPv6 clients from the address of the network's gateway.
 ///
 /// # Errors
 /// If the Docker daemon cannot be read.
 pub async fn proxied_ipv6_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Vec<u16>, KinError> {
-    let Some(container) = own_container() else { return Ok(Vec::new()) };
-    let engine = Engine::connect(host, tls)?;
-    within(async { Ok(engine.proxied_ipv6_ports(&container).await?) }).await
+    let own = own_ports(host, tls).await?;
+    let relays = own.iter().flat_map(Publication::relays);
+    Ok(relays.filter(|relay| !relay.is_mesh()).flat_map(Relay::tcp_ports).collect())
 }
 
 pub(crate) async fn within<T>(asking: impl Future<Output = Result<T, KinError>>) -> Result<T, KinError> {

@@ -48,6 +48,14 @@ pub(crate) fn default_gateway() -> Option<IpAddr> {
     })
 }
 
+/// Whether there is an IPv6 default route. Docker adds that route with the IPv6 address at which published ports arrive.
+pub(crate) fn has_ipv6_gateway() -> bool {
+    std::fs::read_to_string("/proc/net/ipv6_route").unwrap_or_default().lines().any(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        matches!(fields[..], [_, "00", _, _, next_hop, ..] if next_hop.bytes().any(|digit| digit != b'0'))
+    })
+}
+
 /// Of the kernel's table: interface, destination, gateway, flags, three counts, mask, in hexadecimal, each address as a
 /// number in the machine's own order (proc(5)).
 fn routes_v4(table: &str) -> Vec<IpNet> {

@@ -1,78 +1,191 @@
-//! The ports that reach a Swarm task from outside.
+//! The ports that reach this container from outside, and those on which Docker hides the clients' addresses.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 use serde_json::Value;
 
 use super::{Engine, EngineError, SERVICE_NAME};
+use crate::subnets;
 
-/// The ports that the service of this process publishes. They do not change while the task lives.
+/// The ports that the container or the Swarm service of this process publishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publication {
     service: String,
-    /// As Docker writes the container's side: `443/udp`.
+    is_task: bool,
+    /// The ports of the container itself, as Docker writes them: `443/udp`.
+    targets: Vec<String>,
+    relays: Vec<Relay>,
+}
+
+/// A part of Docker that forwards connections from a private address of its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Relay {
+    is_mesh: bool,
+    source: IpNet,
     targets: Vec<String>,
 }
 
 impl Publication {
-    /// The full name of the service.
+    /// The full name of the service, or the name of a standalone container.
     #[must_use]
     pub fn service(&self) -> &str {
         &self.service
     }
 
+    /// Whether the container is a task of a Swarm service.
+    #[must_use]
+    pub fn is_task(&self) -> bool {
+        self.is_task
+    }
+
     /// Whether this port of the container is published for `protocol`, which is `tcp` or `udp`.
     #[must_use]
     pub fn includes(&self, port: u16, protocol: &str) -> bool {
-        self.targets.contains(&format!("{port}/{protocol}"))
+        has_target(&self.targets, port, protocol) || self.relays.iter().any(|relay| relay.includes(port, protocol))
     }
 
     /// Whether no port is published at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.targets.is_empty()
+        self.targets.is_empty() && self.relays.is_empty()
+    }
+
+    /// Whether all ports are known. A worker learns those of the routing mesh only once a task is healthy.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.relays.iter().all(|relay| !relay.targets.is_empty())
+    }
+
+    /// The relays that hide the clients of some ports.
+    #[must_use]
+    pub fn relays(&self) -> &[Relay] {
+        &self.relays
+    }
+}
+
+impl Relay {
+    /// Whether it is Swarm's routing mesh, which hides all clients. Otherwise it is `docker-proxy`, which hides IPv6 clients.
+    #[must_use]
+    pub fn is_mesh(&self) -> bool {
+        self.is_mesh
+    }
+
+    /// Where its connections come from: the gateway's address, or the ingress network, which has an address for each machine.
+    #[must_use]
+    pub fn source(&self) -> IpNet {
+        self.source
+    }
+
+    /// Whether it forwards to this port of the container.
+    #[must_use]
+    pub fn includes(&self, port: u16, protocol: &str) -> bool {
+        has_target(&self.targets, port, protocol)
+    }
+
+    /// The TCP ports of the container that it forwards to.
+    pub fn tcp_ports(&self) -> impl Iterator<Item = u16> {
+        self.targets.iter().filter_map(|target| target.strip_suffix("/tcp")?.parse().ok())
     }
 }
 
 impl Engine {
-    /// See [`crate::proxied_ipv6_ports`].
-    pub(crate) async fn proxied_ipv6_ports(&self, container: &str) -> Result<Vec<u16>, EngineError> {
-        let container = self.container_json(container).await?;
-        let entries = |name: &str| container["NetworkSettings"][name].as_object().into_iter().flatten();
-        let is_ipv6 = |address: &Value| address.as_str().is_some_and(|text| text.contains(':'));
-        let is_task = container["Config"]["Labels"][SERVICE_NAME].is_string();
-        if is_task || entries("Networks").any(|(_, network)| is_ipv6(&network["GlobalIPv6Address"])) {
-            return Ok(Vec::new());
-        }
-        let on_ipv6 = entries("Ports").filter(|(_, bindings)| {
-            bindings.as_array().into_iter().flatten().any(|binding| is_ipv6(&binding["HostIp"]))
-        });
-        Ok(on_ipv6.filter_map(|(port, _)| port.strip_suffix("/tcp")?.parse().ok()).collect())
-    }
-
-    /// See [`crate::publication`]. Uses only the calls that the manual lists for a socket proxy.
+    /// See [`crate::own_ports`]. Uses only the calls that the manual lists for a socket proxy.
     pub(crate) async fn publication(&self, container: &str) -> Result<Option<Publication>, EngineError> {
         let container = self.container_json(container).await?;
-        let Some(service) = container["Config"]["Labels"][SERVICE_NAME].as_str() else { return Ok(None) };
-        let networks = || container["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
-        if networks().any(|(name, _)| name == "host") {
+        if entries(&container["NetworkSettings"]["Networks"]).any(|(name, _)| name == "host") {
             return Ok(None);
         }
-        // Ports in host mode are bindings of the container. Only managers know those of the routing mesh.
-        let bindings = container["HostConfig"]["PortBindings"].as_object().into_iter().flatten();
-        let mut targets: Vec<String> = bindings.map(|(target, _)| target.clone()).collect();
-        for id in networks().filter_map(|(_, network)| network["NetworkID"].as_str()) {
-            if self.get::<Value>("inspect a network", &format!("/networks/{id}")).await?["Ingress"] != true {
-                continue;
-            }
-            let services: Vec<Value> = match self.get("list services", "/services").await {
-                Err(EngineError::NotManager { .. }) => return Ok(None),
-                listed => listed?,
-            };
-            let own = services.iter().filter(|listed| listed["Spec"]["Name"] == service);
-            let ports = own.filter_map(|own| own["Spec"]["EndpointSpec"]["Ports"].as_array()).flatten();
-            targets.extend(
-                ports.map(|port| format!("{}/{}", port["TargetPort"], port["Protocol"].as_str().unwrap_or("tcp"))),
-            );
-        }
-        Ok(Some(Publication { service: service.to_owned(), targets }))
+
+        let service = container["Config"]["Labels"][SERVICE_NAME].as_str();
+        let name = container["Name"].as_str().unwrap_or_default().trim_start_matches('/');
+        // The ports of `docker run -P` are not among the requested ones.
+        let bound = entries(&container["NetworkSettings"]["Ports"]).filter(|(_, bindings)| bindings[0].is_object());
+        let requested = entries(&container["HostConfig"]["PortBindings"]);
+        let targets = requested.chain(bound).map(|(target, _)| target.clone()).collect();
+
+        let relays = self.relays(&container, service).await?;
+        Ok(Some(Publication {
+            service: service.unwrap_or(name).to_owned(),
+            is_task: service.is_some(),
+            targets,
+            relays,
+        }))
     }
+
+    /// Decides on which ports Docker hides the clients: those in the routing mesh, and those that are published on IPv6
+    /// while the container has no IPv6.
+    async fn relays(&self, container: &Value, service: Option<&str>) -> Result<Vec<Relay>, EngineError> {
+        let mut relays = Vec::new();
+        if let Some(service) = service {
+            relays.extend(self.routing_mesh(container, service).await?);
+        }
+
+        // `docker inspect` does not show a task's addresses on `docker_gwbridge`, so the kernel is asked.
+        let targets = targets_on_ipv6(container);
+        if !targets.is_empty()
+            && !subnets::has_ipv6_gateway()
+            && let Some(gateway) = subnets::default_gateway()
+        {
+            relays.push(Relay { is_mesh: false, source: gateway.into(), targets });
+        }
+        Ok(relays)
+    }
+
+    async fn routing_mesh(&self, container: &Value, service: &str) -> Result<Option<Relay>, EngineError> {
+        let networks = entries(&container["NetworkSettings"]["Networks"]);
+        let ids: Vec<&str> = networks.filter_map(|(_, network)| network["NetworkID"].as_str()).collect();
+        for id in ids {
+            let network: Value = self.get("inspect a network", &format!("/networks/{id}")).await?;
+            let subnet = network["IPAM"]["Config"][0]["Subnet"].as_str().and_then(|text| text.parse().ok());
+            if let Some(source) = subnet.filter(|_| network["Ingress"] == true) {
+                return Ok(Some(Relay { is_mesh: true, source, targets: self.mesh_targets(id, service).await? }));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn mesh_targets(&self, network: &str, service: &str) -> Result<Vec<String>, EngineError> {
+        let services: Vec<Value> = match self.get("list services", "/services").await {
+            Err(EngineError::NotManager { .. }) => return self.mesh_targets_on_worker(network, service).await,
+            listed => listed?,
+        };
+
+        let own = services.iter().filter(|listed| listed["Spec"]["Name"] == service);
+        let ports = own.flat_map(|own| items(&own["Spec"]["EndpointSpec"]["Ports"]));
+        let in_mesh = ports.filter(|port| port["PublishMode"] != "host");
+        Ok(in_mesh
+            .map(|port| format!("{}/{}", port["TargetPort"], port["Protocol"].as_str().unwrap_or("tcp")))
+            .collect())
+    }
+
+    /// A worker lists each port as `Target: 80, Publish: 8080`, without its protocol.
+    async fn mesh_targets_on_worker(&self, network: &str, service: &str) -> Result<Vec<String>, EngineError> {
+        let network: Value = self.get("inspect a network", &format!("/networks/{network}?verbose=true")).await?;
+        let listed = items(&network["Services"][service]["Ports"]);
+        let ports = listed.filter_map(|port| port.as_str()?.strip_prefix("Target: ")?.split(',').next());
+        Ok(ports.flat_map(|port| [format!("{port}/tcp"), format!("{port}/udp")]).collect())
+    }
+}
+
+/// The ports that other machines can reach over IPv6.
+fn targets_on_ipv6(container: &Value) -> Vec<String> {
+    let is_on_ipv6 = |binding: &Value| {
+        let address = binding["HostIp"].as_str().and_then(|text| text.parse::<IpAddr>().ok());
+        address.is_some_and(|address| address.is_ipv6() && !address.is_loopback())
+    };
+    let ports = entries(&container["NetworkSettings"]["Ports"]);
+    ports.filter(|(_, bindings)| items(bindings).any(is_on_ipv6)).map(|(target, _)| target.clone()).collect()
+}
+
+fn has_target(targets: &[String], port: u16, protocol: &str) -> bool {
+    targets.contains(&format!("{port}/{protocol}"))
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
