@@ -63,6 +63,7 @@ mod monitor;
 mod names;
 mod neighbours;
 mod openapi;
+mod openings;
 mod outdated_binary;
 mod outgoing;
 mod package;

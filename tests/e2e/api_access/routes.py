@@ -48,6 +48,7 @@ SEGMENTS = {
     "ui": "index.html",
     **dict.fromkeys(["routes", "validate", "history", "rollback", "pauses", "traffic", "instances"], RULE),
     "readiness": RULE,
+    "copy": RULE,
 }
 
 TABLE = {
@@ -77,6 +78,7 @@ TABLE = {
     "GET /roo/v1/fields": Row(N.ANY),
     "POST /roo/v1/validate/{rule}": Row(N.WRITE, body=ROUTE),
     "POST /roo/v1/validate-policy/{name}": Row(N.WRITE, body={"compress": True}),
+    "POST /roo/v1/copy/{rule}": Row(N.WRITE, f"to={RULE}"),
     "POST /roo/v1/password-hash": Row(N.WRITE_SOMETHING, body={"password": ""}),
     "POST /roo/v1/apply": Row(N.WRITE, body={"routes": {RULE: ROUTE}, "dry_run": True}),
     "GET /roo/v1/export": Row(N.ANY),

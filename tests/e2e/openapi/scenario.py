@@ -80,6 +80,8 @@ def routes(call):
     call("putValue", f"{ROUTE_KEY}/api/;beta", body=beta)
     call("putValue", "com.roo.host:db.localhost:443:tcp", body="tcp://127.0.0.1:9")
     until("both versions are listed", lambda: len(call("listVersions", RULE)) == 2)
+    call("copyRoute", RULE, to="copy.localhost", dry_run="true")
+    call("copyRoute", RULE, to=RULE, status=412)
     call("getPolicy", "office")
     call("deletePolicy", "office", status=409)
     call("pause", RULE, body={"message": "back soon", "retry_after": "5m"})

@@ -31,7 +31,7 @@ pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteD
 }
 
 /// Equal for `web`, `tasks.web` and `web.service.roo` at one port.
-pub(super) fn backend(destination: &Destination) -> (String, u16) {
+pub(crate) fn backend(destination: &Destination) -> (String, u16) {
     let host = destination.host.to_string();
     let host = host.trim_end_matches('.').trim_start_matches("tasks.").trim_end_matches(roo_proxy::SERVICE_SUFFIX);
     (host.to_owned(), destination.port.unwrap_or(if destination.scheme == Scheme::Https { 443 } else { 80 }))

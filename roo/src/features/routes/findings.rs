@@ -1,14 +1,18 @@
 //! The one list of what is wrong with the served routes and policies. Writes, `roo status` and `roo doctor` show it.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use roo_kv::Key;
 use roo_proxy::policy::PolicyName;
-use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RuleFinding, RuleKey};
+use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RouteTable, RuleFinding, RuleKey};
 
 use super::literals::{USE_ALLOW_CLIENTS, USELESS_ALLOW_ADDRESSES, has_useless_allow_addresses};
 use super::{State, bypass};
 use crate::store::keys;
+
+/// The most warnings about what one write opens.
+const OPENINGS_MAX: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct Finding {
@@ -88,7 +92,26 @@ impl State {
         found.open_scripts.into_iter().chain(found.ineffective).map(Finding::from).collect()
     }
 
-    async fn exception_findings(&self, host: Option<&HostPattern>) -> ExceptionFindings {
+    /// What a write of `rules`, or of their policies, has opened since `before`. That may be intended, so it is no lasting finding.
+    pub(super) async fn opening_warnings(
+        &self,
+        before: &RouteTable,
+        rules: &[RuleKey],
+        shown: impl Fn(&Key) -> bool,
+    ) -> Vec<String> {
+        let Some(control) = self.control.as_ref().filter(|_| !rules.is_empty()) else { return Vec::new() };
+        let hosts: HashSet<&HostPattern> = rules.iter().map(|rule| &rule.origin.host).collect();
+        let found = control.new_openings(before, &self.table, &Vec::from_iter(hosts)).await;
+
+        let found: Vec<Finding> = found.into_iter().map(Finding::from).filter(|it| it.is_shown(&shown)).collect();
+        let mut warnings: Vec<String> = found.iter().take(OPENINGS_MAX).map(ToString::to_string).collect();
+        if found.len() > OPENINGS_MAX {
+            warnings.push(format!("and {} more such warnings", found.len() - OPENINGS_MAX));
+        }
+        warnings
+    }
+
+    pub(super) async fn exception_findings(&self, host: Option<&HostPattern>) -> ExceptionFindings {
         match &self.control {
             Some(control) => control.exception_findings(&self.table, host).await,
             None => ExceptionFindings::default(),

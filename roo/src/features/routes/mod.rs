@@ -21,6 +21,7 @@ pub(crate) mod pause;
 pub(crate) mod placeholders;
 mod prepare;
 pub(crate) mod protections;
+pub(crate) mod relays;
 pub(crate) mod secrets;
 mod state;
 pub(crate) mod stopped;
@@ -78,6 +79,7 @@ struct Channels {
     /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
     applying: Arc<tokio::sync::Mutex<()>>,
     overrides: mpsc::Sender<(LocalOverrides, oneshot::Sender<()>)>,
+    relays: relays::Relays,
 }
 
 /// All routes at one revision, by key.
@@ -110,6 +112,10 @@ impl RouteCache {
         // Both fail only after the store has stopped.
         let _ = self.0.overrides.send((rules, done)).await;
         let _ = is_done.await;
+    }
+
+    pub(crate) fn relays(&self) -> &relays::Relays {
+        &self.0.relays
     }
 
     /// What this node serves now.
@@ -197,9 +203,10 @@ pub(crate) fn publish(
 
     let watches = context.loading.track("routes", Watches::new(&context.store, TableBuilder::PREFIXES));
     let (overrides, override_updates) = mpsc::channel(1);
+    let relays = builder.state.relays.clone();
     essential::spawn(follow(watches, builder, visited, override_updates, send));
     history::start(context);
-    let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides }));
+    let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides, relays }));
     Ok(cache)
 }
 
@@ -253,6 +260,7 @@ impl RouteCache {
             state: watch::channel(State::default()).1,
             applying,
             overrides: mpsc::channel(1).0,
+            relays: Arc::default(),
         }))
     }
 }
@@ -274,7 +282,7 @@ pub(super) const FEATURE: Feature = Feature {
         responses: [
             apply::model::Applied, apply::model::RouteExport, model::Pause, model::PauseChanged, model::Policy,
             model::PolicyChanged, model::PolicyDetails, model::RolledBack, model::Route, model::RouteDetails,
-            model::RouteField, model::Validation, model::PolicyValidation, model::Version,
+            model::RouteField, model::Validation, model::PolicyValidation, model::Version, model::Copied,
         ],
     },
     examples: cli::EXAMPLES,

@@ -34,6 +34,14 @@ pub(crate) struct RolledBack {
     pub(crate) restored: Version,
 }
 
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Copied {
+    pub(crate) ok: Success,
+    /// The new rules. The first is the copy of the rule in the path.
+    pub(crate) rules: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Pause {
     pub(crate) target: String,

@@ -145,6 +145,23 @@ paths:
         "404": [not-found]
         "409": [feature-level, reserved-host, route-from-labels]
         "412": [conflict]
+  /roo/v1/copy/{rule}:
+    parameters: [{$ref: Rule}]
+    post:
+      operationId: copyRoute
+      summary: copy or rename a route and the routes below its path, with their secrets and policies
+      description: needs the right to read and write both names
+      x-access: key
+      parameters:
+        - {name: to, in: query, required: true, description: The new rule., schema: {type: string}}
+        - {name: rename, in: query, description: Removes the originals in the same transaction., schema: {type: boolean}}
+        - {name: dry_run, in: query, description: Stores nothing., schema: {type: boolean}}
+      responses: {"200": {description: The routes are copied., json: {$ref: Copied}}}
+      x-errors:
+        "400": [bad-origin, bad-query, bad-route]
+        "404": [not-found]
+        "409": [feature-level, reserved-host, route-from-labels]
+        "412": [conflict]
   /roo/v1/pauses:
     get:
       operationId: listPauses

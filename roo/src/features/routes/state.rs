@@ -29,6 +29,7 @@ pub(crate) struct State {
     pub(super) trusts_proxies: bool,
     /// Explains requests for excepted paths. `None` without a node.
     pub(super) control: Option<roo_proxy::Control>,
+    pub(super) relays: super::relays::Relays,
     pub(super) revisions: Revisions,
 }
 
@@ -138,7 +139,7 @@ impl State {
             .concat()
         });
         let literals = literals.into_iter().flatten().map(|warning| format!("route {rule} {warning}"));
-        let found = found.map(|finding| finding.to_string());
+        let found = self.relay_warnings(rule).into_iter().chain(found.map(|finding| finding.to_string()));
         closed.into_iter().chain(paused).chain(literals).chain(found).take(WARNINGS_MAX).collect()
     }
 

@@ -167,11 +167,12 @@ struct Done {
     /// What was there before, if it was asked for.
     previous: Option<Entry>,
     result: OpResult,
+    routes_before: Option<Box<roo_proxy::RouteTable>>,
 }
 
 impl Done {
     async fn respond(&self, api: &RoutesApi, rights: &Rights, key: &Key, prev: bool, headers: HeaderMap) -> Response {
-        let warnings = route_write::warnings(api, rights, &[key], self.revision).await;
+        let warnings = route_write::warnings(api, rights, self.routes_before.as_deref(), &[key], self.revision).await;
         let prev = prev.then(|| self.previous.as_ref().map(|entry| facts(api, key, entry)));
         // Strings and numbers always serialize.
         let json = serde_json::to_vec(&KeyChanged { ok: OK, prev, revision: self.revision.0, warnings });
@@ -191,6 +192,7 @@ async fn conditionally(
     let get = Op::Get { key: key.clone() };
     let mut success = if prev { vec![get.clone(), op] } else { vec![op] };
     let asked = success.len();
+    let routes_before = route_write::table_before(api, &success);
     route_write::attribute(api, rights, "api", &mut success);
     let txn = Txn { compare: condition.compare(key), success, failure: vec![get] };
     let mut outcome = api.write(txn).await?;
@@ -199,7 +201,7 @@ async fn conditionally(
     let found = |result: Option<OpResult>| if let Some(OpResult::Get(entry)) = result { entry } else { None };
     match result {
         Some(result) if outcome.succeeded => {
-            Ok(Done { revision: outcome.revision, previous: found(outcome.results.pop()), result })
+            Ok(Done { revision: outcome.revision, previous: found(outcome.results.pop()), result, routes_before })
         }
         current => Err(condition::failed(key, outcome.revision, found(current).as_ref())),
     }

@@ -68,12 +68,14 @@ pub(crate) async fn run(
         lease::takes(&api, &rights, id).await?;
     }
     steps.iter().for_each(|steps| steps.begin(&txn));
+    let before =
+        route_write::table_before(&api, &txn.success).or_else(|| route_write::table_before(&api, &txn.failure));
     let outcome = api.write(attributed(&api, &rights, txn.clone())).await?;
     steps.iter().for_each(|steps| steps.end(outcome.succeeded));
     let ops = if outcome.succeeded { &txn.success } else { &txn.failure };
     let results = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let written: Vec<&Key> = ops.iter().zip(&outcome.results).filter_map(written_key).collect();
-    let warnings = route_write::warnings(&api, &rights, &written, outcome.revision).await;
+    let warnings = route_write::warnings(&api, &rights, before.as_deref(), &written, outcome.revision).await;
     let answer = TransactionResult { succeeded: outcome.succeeded, revision: outcome.revision.0, results, warnings };
     let response = (revision_header(outcome.revision), Json(answer)).into_response();
     Ok(match ops.iter().all(Op::is_read) {

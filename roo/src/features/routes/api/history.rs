@@ -113,9 +113,10 @@ pub(crate) async fn rollback(
     route_write::attribute(&api, &rights, "rollback", &mut success);
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
     let condition = Condition::default().and_previous(query.prev_revision.or(Some(seen.0)));
+    let before = route_write::table_before(&api, &success);
     let outcome = api.write_if(&key, &condition, success).await?;
 
-    let warnings = route_write::warnings(&api, &rights, &[&key], outcome.revision).await;
+    let warnings = route_write::warnings(&api, &rights, before.as_deref(), &[&key], outcome.revision).await;
     let written = Written::new(outcome.revision, warnings);
     let restored = version.redacted(&rule.to_string());
     Ok((revision_header(outcome.revision), Json(RolledBack { written, restored })))
@@ -151,7 +152,7 @@ fn choose<'a>(
     })
 }
 
-fn refuse_labels(rule: &RuleKey, document: Option<&Value>) -> Result<(), ApiError> {
+pub(super) fn refuse_labels(rule: &RuleKey, document: Option<&Value>) -> Result<(), ApiError> {
     let source = document.and_then(|document| document["source"].as_str());
     let Some(source) = source.filter(|source| value::is_from_labels(source)) else { return Ok(()) };
     let message = format!("route {rule} comes from the labels of {source}, now or in that version");

@@ -1,6 +1,7 @@
 //! The API handlers.
 
 pub(crate) mod apply;
+mod copy;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod password;
@@ -26,6 +27,7 @@ pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, routes: &RouteCach
 pub(crate) fn endpoints() -> Endpoints<RoutesApi> {
     Endpoints::new()
         .scoped("/roo/v1/routes/{*rule}", get(routes::show))
+        .scoped("/roo/v1/copy/{*rule}", post(copy::copy))
         .scoped("/roo/v1/fields", get(fields::list))
         .scoped("/roo/v1/validate/{*rule}", post(routes::validate))
         .scoped("/roo/v1/validate-policy/{name}", post(policies::validate))

@@ -103,7 +103,7 @@ pub(crate) async fn validate(
         closes.extend(matches!(effect, Effect::Closed(_)).then(|| sentence.clone()));
         weakens.push(sentence);
     }
-    warnings.extend(route_warnings(&state, &rights, &name, &state.users(&name)).await);
+    warnings.extend(route_warnings(&served, &state, &rights, &name, &state.users(&name)).await);
     Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, closes, changes, warnings }))
 }
 
@@ -209,8 +209,14 @@ async fn written(
         .filter(|stored| stored.revision == revision)
         .and_then(|stored| stored.parsed.as_ref().ok());
     let mut warnings = policy.map(|policy| value_warnings(state, name, policy)).unwrap_or_default();
-    warnings.extend(route_warnings(state, rights, name, &users).await);
-    let opened = effects(&before.table, state, rights).into_iter().filter(|(_, it)| !matches!(it, Effect::Closed(_)));
+    warnings.extend(route_warnings(&before.table, state, rights, name, &users).await);
+
+    let unopened = state.exception_findings(None).await.unopened;
+    let opened = effects(&before.table, state, rights).into_iter().filter(|(rule, effect)| match effect {
+        Effect::Closed(_) => false,
+        Effect::LostFor(_, item) => !unopened.iter().any(|(own, kept)| own == rule && kept.to_string() == *item),
+        Effect::Opened | Effect::Lost(_) => true,
+    });
     warnings.extend(opened.map(|(rule, effect)| format!("route {rule} {}", effect.describe_applied())));
     PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
 }
@@ -224,13 +230,23 @@ fn value_warnings(state: &routes::State, name: &PolicyName, policy: &NamedPolicy
         .collect()
 }
 
-/// The closed routes among its `users`, and the findings that the policy causes.
-async fn route_warnings(state: &routes::State, rights: &Rights, name: &PolicyName, users: &[&Key]) -> Vec<String> {
+/// The closed routes among its `users`, the findings that the policy causes, and what the write has opened.
+async fn route_warnings(
+    before: &RouteTable,
+    state: &routes::State,
+    rights: &Rights,
+    name: &PolicyName,
+    users: &[&Key],
+) -> Vec<String> {
     let findings = state.findings_of_policy(name).await;
     let rules = users.iter().filter(|key| rights.may_read(key.as_str())).filter_map(|key| keys::rule_of(key.as_str()));
-    let closed = rules.filter_map(|rule| state.closed_warning(&rule)).take(NAMED_MAX);
+    let rules: Vec<RuleKey> = rules.collect();
+    let opened = state.opening_warnings(before, &rules, |key| rights.may_read(key.as_str())).await;
+
+    let closed = rules.iter().filter_map(|rule| state.closed_warning(rule)).take(NAMED_MAX);
+    let relayed = rules.iter().flat_map(|rule| state.relay_warnings(rule)).take(NAMED_MAX);
     let caused = findings.into_iter().filter(|it| it.is_shown(|key| rights.may_read(key.as_str())));
-    closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).collect()
+    closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).chain(relayed).chain(opened).collect()
 }
 
 fn effects(before: &RouteTable, after: &routes::State, rights: &Rights) -> Vec<(RuleKey, Effect)> {

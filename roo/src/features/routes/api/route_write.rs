@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, ReadLevel, Revision};
-use roo_proxy::{Control, RouteDocument, RuleKey, fields};
+use roo_proxy::{Control, RouteDocument, RouteTable, RuleKey, fields};
 
 use super::RoutesApi;
 use super::policies::NewUsers;
@@ -86,13 +86,16 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
 
 /// Appends the operation that tells the history who is writing, if `ops` change a route. Its result comes last.
 pub(crate) fn attribute(api: &RoutesApi, rights: &Rights, via: &str, ops: &mut Vec<Op>) {
-    let changes_route = |op: &Op| match op {
+    if ops.iter().any(changes_route) && level::check(&api.store).is_ok() {
+        ops.push(author(rights, via).to_op());
+    }
+}
+
+fn changes_route(op: &Op) -> bool {
+    match op {
         Op::Put { key, .. } | Op::Delete { key } => key.as_str().starts_with(keys::ROUTE_PREFIX),
         Op::DeletePrefix { prefix } => prefix.starts_with(keys::ROUTE_PREFIX),
         Op::Get { .. } | Op::GetPrefix { .. } => false,
-    };
-    if ops.iter().any(changes_route) && level::check(&api.store).is_ok() {
-        ops.push(author(rights, via).to_op());
     }
 }
 
@@ -105,8 +108,21 @@ pub(crate) fn author(rights: &Rights, via: &str) -> Author {
     }
 }
 
+/// The table for [`warnings`] to compare with, before `ops` are written. `None` if they change no route.
+pub(crate) fn table_before(api: &RoutesApi, ops: &[Op]) -> Option<Box<RouteTable>> {
+    ops.iter().any(changes_route).then(|| Box::new(api.routes.state().table))
+}
+
 /// The warnings about the routes among `written`, which were written at `revision`.
-pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, written: &[&Key], revision: Revision) -> Vec<String> {
+pub(crate) async fn warnings(
+    api: &RoutesApi,
+    rights: &Rights,
+    before: Option<&RouteTable>,
+    written: &[&Key],
+    revision: Revision,
+) -> Vec<String> {
+    let Some(before) = before else { return Vec::new() };
+
     let (mut warnings, mut findings) = (Vec::new(), HashMap::new());
     for key in written {
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
@@ -127,6 +143,10 @@ pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, written: &[&Key],
             }
         }
     }
+
+    let rules: Vec<RuleKey> = written.iter().filter_map(|key| keys::rule_of(key.as_str())).collect();
+    let is_shown = |key: &Key| written.contains(&key) || rights.may_read(key.as_str());
+    warnings.extend(api.routes.state().opening_warnings(before, &rules, is_shown).await);
     warnings
 }
 

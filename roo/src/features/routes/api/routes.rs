@@ -93,7 +93,11 @@ pub(crate) async fn validate(
     let closes: Vec<_> = conflicts.map(|(_, effect)| effect.to_string()).collect();
     weakens.extend_from_slice(&closes);
 
-    let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str())).await).collect();
+    let is_shown = |other: &roo_kv::Key| *other == key || rights.may_read(other.as_str());
+    let mut warnings = Vec::from_iter(files);
+    warnings.extend(state.warnings(&rule, is_shown).await);
+    warnings.extend(state.opening_warnings(&before, std::slice::from_ref(&rule), is_shown).await);
+
     let rule = rule.to_string();
     let key = key.to_string();
     Ok(Json(Validation { ok: OK, rule, key, route: document, loses, weakens, closes, changes, warnings }))

@@ -169,6 +169,10 @@ impl Applier {
         });
         let mut plan = planned.await.map_err(|_| Error::Stopping)??;
         plan.warn_of_exceptions(&**caller).await;
+        // An import admits the same requests as the proxy that it comes from.
+        if !request.is_imported {
+            plan.warn_of_openings(&**caller).await;
+        }
 
         let Plan { steps, unchanged, losses: lost, warnings, level, .. } = plan;
         let losses: Vec<String> = lost.iter().map(ToString::to_string).collect();

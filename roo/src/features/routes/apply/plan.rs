@@ -34,9 +34,25 @@ pub(super) struct Plan {
     pub(super) level: u8,
     /// The routes and policies after the steps.
     pub(super) state: State,
+    table_before: RouteTable,
 }
 
 impl Plan {
+    /// Adds the warnings about what the steps open. A written policy may change any route.
+    pub(super) async fn warn_of_openings(&mut self, caller: &dyn Caller) {
+        let mut rules: Vec<RuleKey> = self.steps.iter().filter_map(|step| keys::rule_of(step.key.as_str())).collect();
+        if self.steps.iter().any(|step| step.change.kind == Policy) {
+            rules.extend(self.state.rules().filter(|rule| caller.may_read(&keys::rule(rule))));
+        }
+
+        let opened = self.state.opening_warnings(&self.table_before, &rules, |key| caller.may_read(key)).await;
+        for warning in rules.iter().flat_map(|rule| self.state.relay_warnings(rule)).chain(opened) {
+            if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+    }
+
     /// Adds the warnings about the excepted paths of the routes and policies that the steps write.
     pub(super) async fn warn_of_exceptions(&mut self, caller: &dyn Caller) {
         let findings = self.state.exception_warnings(None).await;
@@ -353,6 +369,7 @@ impl Planner<'_> {
         plan.warnings.extend(warnings);
         plan.warnings.truncate(WARNINGS_MAX);
         plan.state = state;
+        plan.table_before = table_before;
         Ok(plan)
     }
 }

@@ -9,7 +9,7 @@ use roo_proxy::fields;
 use serde_json::Value;
 
 use super::dry_run;
-use super::route::edit::{self, SetArgs, Target, UnsetArgs};
+use super::route::edit::{SetArgs, Target, UnsetArgs};
 use super::route::{Document, Fields, PolicyFlags, print_warnings};
 use crate::cli::client::{self, ClientArgs, escape};
 use crate::cli::prompt::Consent;
@@ -76,10 +76,8 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
         Command::Ls => list(client).await,
         Command::Show { name } => show(client, name).await,
         Command::Add(args) => add(client, args).await,
-        Command::Set { name, args: SetArgs { edits, consent } }
-        | Command::Unset { name, args: UnsetArgs { edits, consent } } => {
-            edit::edit(client, Target::Policy(name), edits, *consent).await
-        }
+        Command::Set { name, args } => args.run(client, Target::Policy(name)).await,
+        Command::Unset { name, args } => args.run(client, Target::Policy(name)).await,
         Command::Rm { name, force, consent } => remove(client, name, *force, *consent).await,
     }
 }

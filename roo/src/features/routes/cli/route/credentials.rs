@@ -104,7 +104,7 @@ fn htpasswd(path: &Path) -> Result<Vec<String>, Failure> {
 }
 
 /// `user:hash`, with the password that is typed or piped in.
-fn with_password(user: &str) -> Result<String, Failure> {
+pub(super) fn with_password(user: &str) -> Result<String, Failure> {
     if user.is_empty() || user.contains(':') {
         return Err(Failure::Usage("--basic-auth-user takes a user name, without a colon or a password".to_owned()));
     }

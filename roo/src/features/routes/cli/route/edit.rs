@@ -28,10 +28,26 @@ const ATTEMPTS_MAX: usize = 30;
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
     /// Fields of the route document by their dotted names, such as cors.max_age=1h; a list or an object may be JSON
-    #[arg(value_name = "FIELD=VALUE", required = true, value_parser = Edit::set)]
-    pub(crate) edits: Vec<Edit>,
+    #[arg(value_name = "FIELD=VALUE", required_unless_present = "basic_auth_user", value_parser = Edit::set)]
+    edits: Vec<Edit>,
+    /// Add this user, or change the user's password, which is read from the terminal or standard input
+    #[arg(long, value_name = "USER")]
+    basic_auth_user: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    consent: Consent,
+}
+
+impl SetArgs {
+    pub(crate) async fn run(&self, client: &ClientArgs, target: Target<'_>) -> Result<(), Failure> {
+        let user = self.basic_auth_user.as_deref().map(super::credentials::with_password).transpose()?;
+        edit(client, target, &self.edits, user.as_deref(), self.consent).await
+    }
+}
+
+impl UnsetArgs {
+    pub(crate) async fn run(&self, client: &ClientArgs, target: Target<'_>) -> Result<(), Failure> {
+        edit(client, target, &self.edits, None, self.consent).await
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -213,10 +229,21 @@ impl std::fmt::Display for Target<'_> {
     }
 }
 
-pub(crate) async fn edit(
+/// Adds a `user:hash` entry to `auth.basic`, in place of that user's former entry.
+fn set_user(document: &mut Value, entry: &str) -> Result<(), Failure> {
+    let name = entry.split(':').next();
+    let stored = value::items(value::at(document, "auth.basic")).iter().filter_map(Value::as_str);
+    let users: Vec<&str> = stored.filter(|other| other.split(':').next() != name).chain([entry]).collect();
+
+    let edit = Edit { path: vec!["auth".to_owned(), "basic".to_owned()], value: Some(json!(users)) };
+    edit.apply(document, 0)
+}
+
+async fn edit(
     client: &ClientArgs,
     target: Target<'_>,
     edits: &[Edit],
+    user: Option<&str>,
     consent: Consent,
 ) -> Result<(), Failure> {
     for _ in 0..ATTEMPTS_MAX {
@@ -224,7 +251,10 @@ pub(crate) async fn edit(
         let source = stored["source"].as_str().unwrap_or_default();
         target.refuse_labels(source)?;
 
-        let edited = target.edited(&stored, edits)?;
+        let mut edited = target.edited(&stored, edits)?;
+        if let Some(entry) = user {
+            set_user(&mut edited, entry)?;
+        }
         let old = target.document(&stored);
         let new = target.document(&edited);
         let body = edited.to_string();
@@ -234,7 +264,7 @@ pub(crate) async fn edit(
         }
 
         let lost = old.protections_lost_in(&new);
-        if let Some(prompt) = consent.prompt(false) {
+        if let Some(prompt) = consent.prompt(user.is_some()) {
             let mut risks: Vec<_> = lost.iter().map(|lost| format!("{target} {lost}")).collect();
             match target {
                 Target::Route(rule) => risks.extend(dry_run::route_conflict(client, rule, body.as_bytes()).await),

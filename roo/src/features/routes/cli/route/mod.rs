@@ -94,10 +94,8 @@ pub(crate) async fn run<T: DeserializeOwned>(
         Command::Ls { search } => show::list(client, search.as_deref().unwrap_or_default()).await,
         Command::Show { rule } => show::one(client, &parse_rule(rule)?).await,
         Command::Add(args) => add::run(client, args).await,
-        Command::Set { rule, args: edit::SetArgs { edits, consent } }
-        | Command::Unset { rule, args: edit::UnsetArgs { edits, consent } } => {
-            edit::edit(client, edit::Target::Route(&parse_rule(rule)?), edits, *consent).await
-        }
+        Command::Set { rule, args } => args.run(client, edit::Target::Route(&parse_rule(rule)?)).await,
+        Command::Unset { rule, args } => args.run(client, edit::Target::Route(&parse_rule(rule)?)).await,
         Command::Explain(args) => explain::run(client, &request_url(&args.url), args, print_explanation).await,
         Command::Wait(args) => wait::run(client, args).await,
         Command::Pause(args) => pause::pause(client, args).await,
