@@ -8,6 +8,7 @@ use super::{FEW_CONNECTIONS, advice, diagnosed, id, shows, start, status};
 use crate::docker::daemon::{Daemon, State, container, isolated, service};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
+use crate::support::docker::Answer;
 use crate::support::{Result, ensure};
 
 /// Publishes HTTPS and these ports.
@@ -15,6 +16,12 @@ fn publish(state: &mut State, ports: &[(u16, &str)]) {
     let ports = [ports, &[(443, "host")]].concat();
     let port = |(port, mode): &(u16, &str)| json!({ "Protocol": "tcp", "TargetPort": port, "PublishedPort": port, "PublishMode": mode });
     state.services[0]["Spec"]["EndpointSpec"] = json!({ "Ports": ports.iter().map(port).collect::<Value>() });
+
+    let in_host_mode = ports.iter().filter(|(_, mode)| *mode == "host");
+    state.containers[0]["PortBindings"] = in_host_mode.map(|(port, _)| (format!("{port}/tcp"), json!([]))).collect();
+    let is_in_mesh = ports.iter().any(|(_, mode)| *mode == "ingress");
+    let networks = if is_in_mesh { json!({ "ingress": { "NetworkID": "ingress" } }) } else { json!({}) };
+    state.containers[0]["NetworkSettings"] = json!({ "Networks": networks });
 }
 
 #[tokio::test]
@@ -27,8 +34,8 @@ async fn published_ports_label_problems_and_a_broken_daemon_are_found() -> Resul
             containers: vec![json!({ "Id": container, "Names": ["/roo"], "Labels": labels, "State": "running" })],
             ..State::default()
         };
-        // A task reads its own ports once, since Swarm replaces it when they change.
-        state.containers[0]["PortBindings"] = json!({ "80/tcp": [], "443/tcp": [] });
+        let ingress = json!({ "Ingress": true, "IPAM": { "Config": [{ "Subnet": "10.0.0.0/24" }] } });
+        state.answers.insert("/networks/ingress".to_owned(), Answer::json(&ingress));
         publish(&mut state, &[(80, "host")]);
         let daemon = Daemon::start(&context, "manager", state)?;
         // A process finds its container's ID in the source of this mount.
@@ -46,7 +53,7 @@ async fn published_ports_label_problems_and_a_broken_daemon_are_found() -> Resul
 
         assert_eq!(status(&diagnosed(&node, &skip, &[]).await?, "ingress"), "ok");
         daemon.change(|state| publish(state, &[(80, "ingress"), (6299, "ingress")]));
-        let found = diagnosed(&node, &skip, &["warning ingress", "error api"]).await?;
+        let found = diagnosed(&node, &skip, &["warning ingress", &format!("error api {}", id(&node).await?)]).await?;
         ensure!(advice(&found, "ingress").contains("mode: host"), "{found}");
         daemon.change(|state| publish(state, &[(80, "host"), (6299, "host")]));
         diagnosed(&node, &skip, &[&format!("warning api {}", id(&node).await?)]).await?;

@@ -89,6 +89,7 @@ impl Monitor {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
             findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
         }
+        findings.extend(self.relay_errors(selection));
         findings.extend(self.duplicate_findings(&status));
         findings.extend(self.problems_of(&node.to_string(), selection));
         findings.extend(self.failed_ports().into_iter().map(|(_, address, error)| {

@@ -57,6 +57,7 @@ use crate::store::{clock, keys};
 pub(crate) struct Monitor {
     store: Store,
     vault: Arc<Vault>,
+    api_lock: Arc<crate::api::auth::lock::ApiLock>,
     control: Control,
     pub(crate) routes: RouteCache,
     problems: Problems,
@@ -96,6 +97,7 @@ impl Monitor {
             unused_volumes: Mutex::default(),
             store: context.store.clone(),
             vault: context.vault.clone(),
+            api_lock: api.lock.clone(),
             control: context.control.clone(),
             routes: routes.clone(),
             problems: context.problems.clone(),
@@ -118,6 +120,7 @@ impl Monitor {
         health::serve(&monitor);
         status::serve(&monitor);
         doctor::serve(&monitor);
+        context.spawn(doctor::read_published_ports(monitor.clone()));
         connections::serve(&monitor);
         readiness::serve(&monitor);
         identity::serve(&monitor);

@@ -36,8 +36,10 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     // The status of this node is worth printing even if this call fails.
     let problems =
         async { if status.routes == 0 { Some(Problems::default()) } else { route_problems(client).await.ok() } };
-    let (problems, labels) = tokio::join!(problems, remote_label_problems(client, &status));
+    let (problems, findings) = tokio::join!(problems, further_findings(client, &status));
+    let (labels, errors): (Vec<_>, Vec<_>) = findings.iter().partition(|it| it.check == "label");
     status.json["remote_label_problems"] = json!(labels);
+    status.json["access_errors"] = json!(errors);
     match &problems {
         Some((routes, omitted)) => {
             let item = |(rule, status): &(String, RouteStatus)| json!({ "rule": rule, "status": status });
@@ -46,7 +48,7 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
         }
         None => output::warn("cannot list the routes that are down; `roo doctor` checks them"),
     }
-    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default(), &labels)));
+    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default(), &findings)));
     Ok(())
 }
 
@@ -60,9 +62,9 @@ async fn route_problems(client: &ClientArgs) -> Result<Problems, Failure> {
     Ok((routes, omitted))
 }
 
-/// The invalid labels of other nodes' containers, which this node's own status lacks.
-async fn remote_label_problems(client: &ClientArgs, status: &Status) -> Vec<Finding> {
-    if status.nodes.len() < 2 {
+/// The invalid labels of other nodes' containers and the errors of Docker's relays, which this node's own status lacks.
+async fn further_findings(client: &ClientArgs, status: &Status) -> Vec<Finding> {
+    if status.nodes.len() < 2 && status.swarm.is_none() {
         return Vec::new();
     }
     let Ok(all) = client.get::<Findings>("/roo/v1/attention").await else { return Vec::new() };
@@ -70,15 +72,15 @@ async fn remote_label_problems(client: &ClientArgs, status: &Status) -> Vec<Find
     let own = view.into_iter().flat_map(|view| view.problems.iter().chain(&view.conflicts));
     let own: Vec<&str> = own.map(|it| it.service.as_str()).collect();
     let is_remote = |it: &Finding| it.check == "label" && it.subject.as_deref().is_some_and(|it| !own.contains(&it));
-    all.body.findings.into_iter().filter(is_remote).collect()
+    all.body.findings.into_iter().filter(|it| is_remote(it) || matches!(it.check.as_str(), "api" | "ingress")).collect()
 }
 
 /// The status as text. No value is shortened: some are messages with a fix.
-fn render(status: &Status, problems: &Problems, remote_labels: &[Finding]) -> String {
+fn render(status: &Status, problems: &Problems, findings: &[Finding]) -> String {
     // Nodes from before feature levels send none.
     let level = Some(status.feature_level).filter(|level| *level > 0);
     let mut lines = overview_lines(status, level);
-    lines.extend(problem_lines(status, problems, remote_labels));
+    lines.extend(problem_lines(status, problems, findings));
     let voters = output::counted(status.voters.len(), "voter");
     let learners = output::counted(status.learners.len(), "learner");
     lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
@@ -118,7 +120,7 @@ fn overview_lines(status: &Status, level: Option<u8>) -> Vec<Line<'_>> {
     lines
 }
 
-fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, remote_labels: &[Finding]) -> Vec<Line<'a>> {
+fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, findings: &[Finding]) -> Vec<Line<'a>> {
     let mut lines = Vec::new();
     for port in &status.ports.failed {
         let error = port.error.as_deref().unwrap_or_default();
@@ -136,7 +138,10 @@ fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, remote_la
         let all = all.chain(view.failed_updates.iter().map(|it| ("deployment", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
-    lines.extend(remote_labels.iter().map(|it| ("label", it.message.clone())));
+    lines.extend(findings.iter().map(|it| match it.check.as_str() {
+        "label" => ("label", it.message.clone()),
+        _ => ("error", format!("{}; {}", it.message, it.fix)),
+    }));
 
     for (rule, RouteStatus { state, cause, fix, .. }) in routes {
         let problem: Vec<&str> = [cause, fix].into_iter().flatten().map(String::as_str).collect();

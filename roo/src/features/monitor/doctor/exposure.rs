@@ -1,13 +1,16 @@
-//! How a node's ports are exposed: the API, and the listeners behind Swarm's ingress routing mesh.
+//! How a node's ports are exposed: the API, and the listeners behind Docker's relays. `relays` has the errors.
 
 use std::net::SocketAddr;
 
-use roo_docker::KinError;
+use roo_docker::{KinError, Publication};
 use serde::{Deserialize, Serialize};
 
-use super::{Report, Results, Settings};
+use super::relays::{API_FIX, open_access};
+use super::{Report, Results};
+use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::routes::relays::{MESH_FIX, ipv6_fix};
 use crate::input::address::is_private;
 
 /// The settings of one node.
@@ -23,6 +26,12 @@ pub(super) struct Exposure {
     /// See [`roo_docker::proxied_ipv6_ports`].
     #[serde(default)]
     proxied_ipv6_ports: Vec<u16>,
+    /// Whether no visitor has come through those ports' relay yet. The machine may have no IPv6 at all.
+    #[serde(default)]
+    is_ipv6_unused: bool,
+    /// Whether Docker has listed the container's ports. `None` outside a container.
+    #[serde(default)]
+    knows_ports: Option<bool>,
 }
 
 /// What the node knows about its own Swarm service.
@@ -40,53 +49,49 @@ enum Swarm {
 }
 
 impl Exposure {
-    pub(super) async fn read(settings: &Settings) -> Self {
+    pub(super) async fn read(monitor: &Monitor) -> Self {
+        let settings = &monitor.settings;
         let listeners = [settings.addresses_of("http"), settings.addresses_of("https")].concat();
-        let proxied_ipv6_ports = async {
-            let docker = settings.docker.as_ref()?;
-            roo_docker::proxied_ipv6_ports(docker.host.as_deref(), docker.tls.as_ref()).await.ok()
-        };
-        let (swarm, proxied_ipv6_ports) = tokio::join!(Swarm::read(settings), proxied_ipv6_ports);
+        let ports: Vec<u16> = settings.listeners.iter().map(|(_, address)| address.port()).collect();
+
+        let read = monitor.read_publication().await;
+        let publication = read.as_ref().ok().and_then(Option::as_ref);
         Self {
             api: settings.addresses_of("api").pop(),
             api_tls: settings.api_tls,
             needs_token: settings.needs_token,
             trusts_proxies: settings.trusts_proxies,
             listeners: listeners.iter().map(SocketAddr::port).collect(),
-            swarm,
-            proxied_ipv6_ports: proxied_ipv6_ports.unwrap_or_default(),
+            swarm: Swarm::of(&read, &ports),
+            proxied_ipv6_ports: publication.map(|it| relayed_ports(it, false)).unwrap_or_default(),
+            is_ipv6_unused: !monitor.control.has_relayed_visitor(),
+            knows_ports: roo_docker::is_in_container().then_some(publication.is_some()),
         }
     }
 
     fn api_finding(&self, node: &Node, is_locked: bool) -> Option<Finding> {
         let api = self.api.filter(|api| !api.ip().is_loopback())?;
-        let access =
-            if self.needs_token { "read all keys and routes" } else { "change routes and administer the cluster" };
+        let access = open_access(self.needs_token);
         let (ingress, host) = match &self.swarm {
             Swarm::Published { ingress, host } => (ingress.contains(&api.port()), host.contains(&api.port())),
             _ => (false, false),
         };
-        let unpublish = "run `roo api lock`, or remove the port from the service's `ports` and use `docker exec`";
         let own_ip = if api.ip().is_unspecified() { node.address.parse::<SocketAddr>().ok() } else { Some(api) };
         let is_public = own_ip.is_some_and(|own| !own.ip().is_unspecified() && !is_private(own.ip()));
 
         let (severity, message, fix) = if is_locked && (ingress || host) && !self.api_tls {
             let message = format!("{node} publishes its API port without TLS, so tokens travel unencrypted");
             (Severity::Warning, message, "set --api-tls, or remove the port from the service's `ports`")
-        } else if ingress && !is_locked {
-            let message = format!(
-                "the API port {} is published through the ingress routing mesh, where every client has a private address: \
-                 anybody can {access} without a token",
-                api.port()
-            );
-            return Some(Finding::new("api", Severity::Error, message, unpublish));
-        } else if host && !is_locked {
+        } else if (ingress || host) && !is_locked {
             let message =
                 format!("{node} publishes its API port: its machine's private networks can {access} without a token");
-            (Severity::error_if(!self.needs_token), message, unpublish)
+            (Severity::error_if(!self.needs_token), message, API_FIX)
         } else if !self.needs_token && !is_locked {
-            let message =
+            let mut message =
                 format!("the API of {node} listens on {api}, and any private address can {access} without a token");
+            if self.knows_ports == Some(false) {
+                message.push_str("; if Docker publishes that port, IPv6 clients may get a private address too");
+            }
             (Severity::Warning, message, "run `roo api lock`, or listen on loopback: --api 127.0.0.1:6299")
         } else if is_public && !self.api_tls {
             let message =
@@ -98,13 +103,18 @@ impl Exposure {
         Some(Finding::new("api", severity, message, fix).about(node.id))
     }
 
+    fn proxied_listener(&self) -> Option<&u16> {
+        self.listeners.iter().find(|port| self.proxied_ipv6_ports.contains(port))
+    }
+
     fn ipv6_finding(&self) -> Option<Finding> {
-        let port = self.listeners.iter().find(|port| self.proxied_ipv6_ports.contains(port))?;
+        let port = self.proxied_listener().filter(|_| !self.is_ipv6_unused)?;
         let message = format!(
             "port {port} is published on IPv6, but Roo's container has no IPv6 address, so access logs, rate limits and IP \
-             allowlists see all IPv6 clients as the private address of the network's gateway"
+             allowlists see all IPv6 clients as the private address of the network's gateway; a request has come from there, \
+             from an IPv6 client or from the Docker host itself"
         );
-        let fix = "publish the ports on 0.0.0.0 only, or set `enable_ipv6: true` on Roo's network";
+        let fix = ipv6_fix(matches!(self.swarm, Swarm::Published { .. }));
         Some(Finding::new("ingress", Severity::Warning, message, fix))
     }
 
@@ -118,30 +128,34 @@ impl Exposure {
                  allowlists see only the mesh's private address",
                 hidden.join(" and ")
             );
-            Finding::new(
-                "ingress",
-                Severity::Warning,
-                message,
-                "publish the ports with `mode: host`, as Roo's stack file does",
-            )
+            Finding::new("ingress", Severity::Warning, message, MESH_FIX)
         })
     }
 }
 
 impl Swarm {
-    async fn read(settings: &Settings) -> Self {
-        let Some(docker) = &settings.docker else { return Self::NoService };
-        match roo_docker::published_ports(docker.host.as_deref(), docker.tls.as_ref()).await {
-            Ok(Some(ports)) => {
-                let of =
-                    |mode: bool| ports.iter().filter(|port| port.is_ingress == mode).map(|port| port.target).collect();
-                Self::Published { ingress: of(true), host: of(false) }
+    /// `ports` are those of the node's listeners.
+    fn of(read: &Result<Option<Publication>, KinError>, ports: &[u16]) -> Self {
+        match read {
+            Ok(Some(publication)) if !publication.is_complete() => {
+                Self::Unknown { reason: "Docker has not listed the ports in the routing mesh yet".to_owned() }
             }
-            Ok(None) => Self::Unknown { reason: "no node that answered runs on a Swarm manager".to_owned() },
-            Err(KinError::Engine(reason)) => Self::Unknown { reason },
-            Err(_) => Self::NoService,
+            Ok(Some(publication)) if publication.is_task() => {
+                let ingress = relayed_ports(publication, true);
+                let is_in_host_mode = |port: &u16| publication.includes(*port, "tcp") && !ingress.contains(port);
+                let host = ports.iter().copied().filter(is_in_host_mode).collect();
+                Self::Published { ingress, host }
+            }
+            Err(KinError::Engine(reason)) => Self::Unknown { reason: reason.clone() },
+            _ => Self::NoService,
         }
     }
+}
+
+/// The TCP ports behind the routing mesh, or else behind `docker-proxy`.
+fn relayed_ports(publication: &Publication, is_mesh: bool) -> Vec<u16> {
+    let relays = publication.relays().iter().filter(|relay| relay.is_mesh() == is_mesh);
+    relays.flat_map(roo_docker::Relay::tcp_ports).collect()
 }
 
 pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut Results) {
@@ -150,8 +164,9 @@ pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut R
             .into_iter()
             .flatten()
         {
-            // All tasks of a service report its published ports.
-            if !results.findings.contains(&finding) {
+            // All tasks of a service report its published ports, and a relay's error for the API says more.
+            let is_same_api = |known: &Finding| known.check == "api" && known.subject == finding.subject;
+            if !results.findings.iter().any(|known| *known == finding || is_same_api(known)) {
                 results.findings.push(finding);
             }
         }
@@ -165,11 +180,25 @@ pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut R
             "private addresses can read every key until you run `roo api lock`".to_owned(),
         ));
     }
-    let swarms = || reports.iter().map(|(_, report)| &report.exposure.swarm);
-    let hides_ipv6 = reports.iter().any(|(_, report)| report.exposure.ipv6_finding().is_some());
-    if !hides_ipv6 && !swarms().any(|swarm| matches!(swarm, Swarm::Published { .. })) {
+    note_ingress(reports, results);
+}
+
+/// The summary of the check `ingress`, for when it has no finding.
+fn note_ingress(reports: &[(Node, Report)], results: &mut Results) {
+    let all = || reports.iter().map(|(_, report)| &report.exposure);
+    let is_checked = |it: &Exposure| match it.swarm {
+        Swarm::NoService => it.knows_ports == Some(true),
+        Swarm::Unknown { .. } => false,
+        Swarm::Published { .. } => true,
+    };
+
+    if all().any(|it| it.proxied_listener().is_some()) {
+        let summary =
+            "Docker would hide the addresses of IPv6 clients, but Roo has seen no such client since its start";
+        results.notes.push(("ingress", "ok", summary.to_owned()));
+    } else if !all().any(is_checked) {
         let reason =
-            swarms().find_map(|swarm| if let Swarm::Unknown { reason } = swarm { Some(reason.as_str()) } else { None });
-        results.skip("ingress", reason.unwrap_or("Roo does not run as a Swarm service"));
+            all().find_map(|it| if let Swarm::Unknown { reason } = &it.swarm { Some(reason.as_str()) } else { None });
+        results.skip("ingress", reason.unwrap_or("Roo knows of no ports that Docker publishes for it"));
     }
 }

@@ -5,11 +5,12 @@ mod links;
 mod names;
 mod path;
 mod published;
+mod relays;
 mod slow_disk;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{Peers, ReadLevel, Status};
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::exposure::Exposure;
 use self::links::Link;
 pub(crate) use self::published::UnpublishedPort;
+pub(super) use self::published::read as read_published_ports;
 use super::calls::{self, Node};
 use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection, attention};
@@ -30,7 +32,6 @@ use crate::features::routes::web_root;
 use crate::input::quote;
 use crate::process::fd_limit;
 use crate::store::keys;
-use crate::task;
 
 /// The question is whether to probe the links to other nodes, and the answer is a [`Report`].
 const TOPIC: &str = "doctor/1";
@@ -52,7 +53,7 @@ const CHECKS: [(&str, &str); 29] = [
     ("backup", "no node with --backup-dir is late or writes into its container"),
     ("descriptors", "the open file limits allow --connections"),
     ("api", "the API listens only on loopback; `roo api lock` requires a token there too"),
-    ("ingress", "the ingress routing mesh hides no client addresses"),
+    ("ingress", "Docker is not known to hide client addresses"),
     ("dns", "the routed names resolve to this cluster"),
     ("failover", "--failover-dns has withdrawn no address"),
     ("docker", "no node reports a Docker error, and on Swarm one reads the services"),
@@ -87,8 +88,8 @@ pub(super) struct Settings {
     /// Whether a proxy in front of Roo is trusted to pass on client addresses.
     pub(super) trusts_proxies: bool,
     published_https: Option<u16>,
-    /// Set once Docker has answered, in a Swarm task.
-    publication: OnceLock<roo_docker::Publication>,
+    /// Set once Docker has answered, in a container.
+    publication: parking_lot::Mutex<Option<roo_docker::Publication>>,
 }
 
 impl Settings {
@@ -108,7 +109,7 @@ impl Settings {
                 && config.admission.proxy_lists.is_empty()
                 && config.proxy_protocol_from.is_empty()),
             published_https: config.published_https,
-            publication: OnceLock::new(),
+            publication: parking_lot::Mutex::default(),
         }
     }
 
@@ -187,11 +188,10 @@ pub(crate) fn check_named(name: &str) -> Result<&'static str, String> {
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     links::serve(monitor);
-    task::spawn(published::read(monitor.clone()));
     calls::serve(monitor, TOPIC, |monitor, probes_links: bool| async move {
         let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
         let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };
-        let (links, exposure, web_roots) = tokio::join!(links, Exposure::read(&monitor.settings), web_roots(&monitor));
+        let (links, exposure, web_roots) = tokio::join!(links, Exposure::read(&monitor), web_roots(&monitor));
         let unpublished_ports = monitor.unpublished_ports().into_iter().map(UnpublishedPort::finding).collect();
         let slow_disk = slow_disk::check(&monitor);
         Report { links, exposure, descriptors, slow_disk, unpublished_ports, unresolved: Vec::new(), web_roots }

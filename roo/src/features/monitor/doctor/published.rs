@@ -1,15 +1,18 @@
-//! Ports that a node listens on, but that its Swarm service does not publish.
+//! Ports that a node listens on, but that its container or Swarm service does not publish.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_docker::{KinError, Publication};
+
 use crate::features::monitor::Monitor;
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::routes::relays::Relay;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A port that clients outside the swarm cannot reach.
+/// A port that clients outside Docker cannot reach.
 pub(crate) struct UnpublishedPort {
     /// `http`, `https`, `http3`, `tcp` or `udp`.
     pub(crate) listener: &'static str,
@@ -30,31 +33,53 @@ impl UnpublishedPort {
     }
 }
 
-/// Asks Docker until it has said which ports this task has.
-pub(super) async fn read(monitor: Arc<Monitor>) {
-    let Some(docker) = &monitor.settings.docker else { return };
+/// Asks Docker until it has said which ports this container has, and then logs the errors of their relays.
+pub(in crate::features::monitor) async fn read(monitor: Arc<Monitor>) {
     loop {
-        match roo_docker::publication(docker.host.as_deref(), docker.tls.as_ref()).await {
-            Ok(Some(publication)) => return drop(monitor.settings.publication.set(publication)),
+        match monitor.read_publication().await {
             Ok(None) => return,
+            Ok(Some(publication)) if publication.is_complete() => break,
+            Ok(Some(_)) => {}
             Err(error) => tracing::debug!(%error, "cannot read the published ports; retrying"),
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+    super::relays::log_errors(monitor).await;
 }
 
 impl Monitor {
-    /// The listeners and route ports of this node that are not published. Empty outside a Swarm service.
+    /// Asks Docker for this container's ports, and keeps the answer. New ports need a new container, but `roo doctor` asks
+    /// again, since a running container can join a network with IPv6.
+    pub(super) async fn read_publication(&self) -> Result<Option<Publication>, KinError> {
+        let Some(docker) = &self.settings.docker else { return Ok(None) };
+        let Some(publication) = roo_docker::own_ports(docker.host.as_deref(), docker.tls.as_ref()).await? else {
+            return Ok(None);
+        };
+
+        let relays = Relay::all_of(&publication, &self.settings.listeners);
+        self.control.watch_relays(relays.iter().filter(|relay| !relay.docker.is_mesh()).map(Relay::source));
+        *self.routes.relays().lock() = relays;
+        *self.settings.publication.lock() = Some(publication.clone()).filter(Publication::is_complete);
+        Ok(Some(publication))
+    }
+
+    /// The listeners and route ports of this node that are not published. Empty outside a container.
     pub(crate) fn unpublished_ports(&self) -> Vec<UnpublishedPort> {
-        let Some(publication) = self.settings.publication.get() else { return Vec::new() };
-        let listeners = self.settings.listeners.iter().filter(|(name, _)| ["http", "https", "http3"].contains(name));
+        let Some(publication) = self.settings.publication.lock().clone() else { return Vec::new() };
+        // Clients reach such a container in another way, such as a tunnel or a macvlan network.
+        if !publication.is_task() && publication.is_empty() {
+            return Vec::new();
+        }
+
+        let listeners =
+            self.settings.listeners.iter().filter(|(name, address)| is_needed(&publication, name, address.port()));
         let listeners = listeners.map(|&(name, address)| (name, address, false));
         let ports = self.route_ports().into_iter().map(|(name, address)| (name, address, true));
 
         let mut found: Vec<UnpublishedPort> = Vec::new();
         for (listener, address, is_of_route) in listeners.chain(ports) {
             let port = address.port();
-            let protocol = if matches!(listener, "http3" | "udp") { "udp" } else { "tcp" };
+            let protocol = protocol_of(listener);
             let is_known = found.iter().any(|known| (known.listener, known.address.port()) == (listener, port));
             if is_known || address.ip().is_loopback() || publication.includes(port, protocol) {
                 continue;
@@ -66,24 +91,15 @@ impl Monitor {
                 "https" => ("HTTPS", self.settings.published_https),
                 _ => ("HTTP/3", self.settings.published_https),
             };
-            let service = publication.service();
-            let public_port = public_port.unwrap_or(port);
-            // Docker keeps one entry for each port number when it merges stack files.
-            let lasting = match user {
-                "HTTP/3" => "deploy with the stack file that has the ports as the last one",
-                _ => "add the port to the stack file",
-            };
-
+            let kind = if publication.is_task() { "service" } else { "container" };
+            let name = publication.service();
             found.push(UnpublishedPort {
                 listener,
                 address,
                 // Other ports, and a service that publishes none, may be meant for the overlay network alone.
                 severity: Severity::error_if(user == "HTTPS" && !publication.is_empty()),
-                message: format!("service {service} does not publish port {port}/{protocol}, which {user} needs"),
-                fix: format!(
-                    "run `docker service update --publish-add \
-                     published={public_port},target={port},protocol={protocol},mode=host {service}`, and {lasting}"
-                ),
+                message: format!("{kind} {name} does not publish port {port}/{protocol}, which {user} needs"),
+                fix: publish_fix(&publication, listener, public_port.unwrap_or(port), port),
             });
         }
         found
@@ -106,4 +122,38 @@ impl Monitor {
             .chain(streams.map(|port| (port.transport.as_str(), port.address)))
             .collect()
     }
+}
+
+fn protocol_of(listener: &str) -> &'static str {
+    if matches!(listener, "http3" | "udp") { "udp" } else { "tcp" }
+}
+
+/// Whether a listener should be published. A Compose file leaves out HTTP or HTTPS on purpose, as behind another proxy.
+fn is_needed(publication: &Publication, listener: &str, port: u16) -> bool {
+    match listener {
+        "http" | "https" => publication.is_task(),
+        "http3" => publication.is_task() || publication.includes(port, "tcp"),
+        _ => false,
+    }
+}
+
+fn publish_fix(publication: &Publication, listener: &str, public_port: u16, port: u16) -> String {
+    let protocol = protocol_of(listener);
+    if !publication.is_task() {
+        // Without the address, Docker would also publish it on IPv6, and might hide those clients.
+        return format!(
+            "add \"0.0.0.0:{public_port}:{port}/{protocol}\" to the container's `ports`, and run `docker compose up -d`"
+        );
+    }
+
+    // Docker keeps one entry for each port number when it merges stack files.
+    let lasting = match listener {
+        "http3" => "deploy with the stack file that has the ports as the last one",
+        _ => "add the port to the stack file",
+    };
+    format!(
+        "run `docker service update --publish-add published={public_port},target={port},protocol={protocol},mode=host {}`, \
+         and {lasting}",
+        publication.service()
+    )
 }

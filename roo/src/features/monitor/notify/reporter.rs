@@ -102,6 +102,7 @@ fn is_alarming(finding: &Finding, poll: &Poll) -> bool {
         "quorum" => finding.subject.is_some(),
         "backup" | "buffers" | "certificate" | "deployment" | "disk" | "expiry" | "update" => true,
         "docker" | "failover" | "instances" | "node" | "route" => finding.severity == Severity::Error,
+        "api" | "ingress" => finding.severity == Severity::Error,
         _ => false,
     }
 }

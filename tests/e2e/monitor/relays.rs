@@ -1,0 +1,171 @@
+//! Docker's relays and unpublished ports, by a mock daemon. `tests/swarm/ipv6.rs` has a real one.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use http::Method;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use super::notify::webhook;
+use super::{FEW_CONNECTIONS, advice, diagnosed, findings, id, shows};
+use crate::docker::daemon::{Daemon, State, isolated};
+use crate::openings::{ANN, run};
+use crate::support::api::{request, send};
+use crate::support::cluster::{Node, Start};
+use crate::support::context::Context;
+use crate::support::docker::Answer;
+use crate::support::wait::until;
+use crate::support::{Result, cli, ensure};
+
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 18, 0, 1);
+const SKIP: [&str; 2] = ["--skip", "dns,docker,instances"];
+
+async fn shell(script: &str) -> Result<()> {
+    let output = Command::new("sh").args(["-ec", script]).output().await?;
+    ensure!(output.status.success(), "{script}: {}", cli::text(&output));
+    Ok(())
+}
+
+/// Roo's own container, with each port published on one address of the host.
+fn own_container(ports: &[(u16, &str)]) -> Value {
+    let bindings: Value = ports.iter().map(|(port, ip)| (format!("{port}/tcp"), json!([{ "HostIp": ip }]))).collect();
+    json!({
+        "Id": "c0".repeat(32), "Names": ["/roo"], "Labels": {}, "State": "running",
+        "PortBindings": bindings, "NetworkSettings": { "Ports": bindings },
+    })
+}
+
+/// Starts a node that takes itself for [`own_container`]. The default route ends in the test's own namespace.
+async fn start(context: &Context, daemon: &Daemon, flags: &[&str]) -> Result<Node> {
+    let directory = context.path(&"c0".repeat(32));
+    shell(&format!(
+        "mkdir '{0}'; touch '{0}/hosts'; mount --bind '{0}/hosts' /etc/hosts
+        ip link add eth0 type veth peer name peer; ip link set eth0 up; ip link set peer up
+        ip addr add 172.18.0.2/16 dev eth0; ip route add default via {GATEWAY}; ip addr add {GATEWAY}/32 dev lo",
+        directory.display()
+    ))
+    .await?;
+
+    let start = Start::new(context, "node").raft(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6300)));
+    let start = start.args(["--advertise", "127.0.0.1:6300"]).http(80).https(443).api(6299).secret()?;
+    let mut node = start.args(FEW_CONNECTIONS).args(daemon.args()).args(flags.iter().copied()).spawn().await?;
+    node.api.address.set_ip(Ipv4Addr::LOCALHOST.into());
+    node.ready().await?;
+    Ok(node)
+}
+
+fn standalone(context: &Context, ports: &[(u16, &str)]) -> Result<Daemon> {
+    Daemon::start(
+        context,
+        "docker",
+        State { containers: vec![own_container(ports)], is_worker: true, ..State::default() },
+    )
+}
+
+#[tokio::test]
+async fn a_list_that_covers_the_gateway_is_an_error_and_a_visitor_a_warning() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = standalone(&context, &[(80, "::"), (443, "0.0.0.0"), (5432, "::"), (6299, "::1")])?;
+        let node = start(&context, &daemon, &[]).await?;
+        diagnosed(&node, &SKIP, &[]).await?;
+        let error = format!("error ingress {}/routes", id(&node).await?);
+
+        let site = "http://app.test --respond hello";
+        for (route, lists, is_error) in [
+            (site, "--allow-client 172.16.0.0/12", true),
+            (site, "--match-clients 172.16.0.0/12", true),
+            ("*:5432:tcp 127.0.0.1:9", "--allow-client 172.18.0.0/16", true),
+            (site, "--allow-client 192.168.1.0/24", false),
+            (site, "--allow-client 0.0.0.0/0", false),
+            (site, "--allow-client 172.16.0.0/12 --allow-client 172.18.0.1", false),
+            (site, "--allow-client 172.16.0.0/12 --deny-client 172.18.0.1", false),
+            ("https://app.test --respond hello", "--allow-client 172.16.0.0/12", false),
+        ] {
+            let printed = run(&node, &format!("route add {route} {lists}")).await?;
+            assert_eq!(printed.contains("strangers pass"), is_error, "{route} {lists}: {printed}");
+            let attention = node.api.get("/roo/v1/attention").await?.json()?;
+            assert_eq!(findings(&attention).contains(&error), is_error, "{route} {lists}: {attention}");
+            run(&node, &format!("route rm {}", route.split(' ').next().unwrap_or_default())).await?;
+        }
+
+        run(&node, &format!("route add {site}")).await?;
+        let printed =
+            run(&node, &format!("policy add login --hosts * --except 172.16.0.0/12 --basic-auth {ANN}")).await?;
+        ensure!(printed.contains("strangers pass `except` of the policy login"), "{printed}");
+        // A request without a route is no visitor.
+        send((GATEWAY, 80).into(), request(Method::GET, "unknown.test", "/", "")).await?;
+        diagnosed(&node, &SKIP, &[&error]).await?;
+
+        assert_eq!(send((GATEWAY, 80).into(), request(Method::GET, "app.test", "/", "")).await?.status, 200);
+        run(&node, "policy rm login --yes").await?;
+        diagnosed(&node, &SKIP, &["warning ingress"]).await?;
+        shows(&node.api, "/roo/v1/attention", |found| findings(found).is_empty()).await?;
+
+        shell("ip addr add fd00::2/64 dev eth0 nodad; ip -6 route add default via fd00::1").await?;
+        diagnosed(&node, &SKIP, &[]).await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_mesh_errors_of_a_worker_reach_the_log_the_status_and_notifications() -> Result<()> {
+    isolated(async {
+        let mut task = own_container(&[(443, "0.0.0.0")]);
+        task["Labels"] = json!({ "com.docker.swarm.service.id": "roo", "com.docker.swarm.service.name": "roo" });
+        task["NetworkSettings"]["Networks"] = json!({ "ingress": { "NetworkID": "ingress" } });
+        let network = json!({
+            "Ingress": true, "IPAM": { "Config": [{ "Subnet": "10.0.0.0/24" }] },
+            "Services": { "roo": { "Ports": ["Target: 80, Publish: 80", "Target: 6299, Publish: 7000"] } },
+        });
+        let answers = [("/networks/ingress".to_owned(), Answer::json(&network))].into();
+
+        let context = Context::new();
+        let state = State { containers: vec![task], answers, is_worker: true, ..State::default() };
+        let daemon = Daemon::start(&context, "docker", state)?;
+        let (server, inbox) = webhook().await?;
+        let flags = ["--trusted-proxies", "10.0.0.0/8", "--notify", &server.url(), "--notify-after", "1s"];
+        let node = start(&context, &daemon, &flags).await?;
+
+        for (check, text) in [("api", "strangers can read all keys"), ("ingress", "strangers pass --trusted-proxies")] {
+            until(text, async || {
+                let is_error = |line: &str| line.to_lowercase().contains("error") && line.contains(text);
+                ensure!(node.process.output().lines().any(is_error), "it is not logged");
+                ensure!(run(&node, "status").await?.lines().any(is_error), "it is not in the status");
+                ensure!(inbox.statuses(check) == ["firing"], "nobody is notified");
+                Ok(())
+            })
+            .await?;
+        }
+
+        // A home network often has the range of the ingress network.
+        let printed = run(&node, "route add http://app.test --respond hello --allow-client 10.0.0.0/24").await?;
+        ensure!(printed.contains("the ingress routing mesh gives every client"), "{printed}");
+
+        run(&node, "api lock").await?;
+        until("the lock resolves the error", async || {
+            ensure!(inbox.statuses("api") == ["firing", "resolved"]);
+            Ok(())
+        })
+        .await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn compose_must_publish_the_ports_of_routes() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = standalone(&context, &[(80, "0.0.0.0"), (8001, "0.0.0.0")])?;
+        let node = start(&context, &daemon, &[]).await?;
+        run(&node, "route add http://app.test:8001 --respond hello").await?;
+        diagnosed(&node, &SKIP, &[]).await?;
+
+        run(&node, "route add http://app.test:8000 --respond hello").await?;
+        run(&node, "route add *:8001:udp 127.0.0.1:9").await?;
+        let found = diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8000", "warning port 0.0.0.0:8001"]).await?;
+        ensure!(advice(&found, "port").contains("0.0.0.0:8000:8000/tcp"), "{found}");
+        Ok(())
+    })
+    .await
+}
