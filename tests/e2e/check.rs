@@ -10,6 +10,7 @@ use crate::support::cli::text;
 use crate::support::context::{Context, roo_bin};
 use crate::support::{Result, ensure};
 
+mod exposure;
 mod traefik;
 
 const SHOP: &str =

@@ -187,6 +187,7 @@ impl Loader {
         let (mut networks, mut traefiks) = (self.networks, Vec::new());
         for (name, mut service) in self.services {
             problems.extend(service.findings.drain(..).map(|finding| finding.of(&name)));
+            problems.extend(super::exposure::unlocked_api(&name, &service));
             networks.join(&name, &service);
             traefiks.extend(service.traefik(&name));
             ports.insert(name.clone(), service.ports.clone());

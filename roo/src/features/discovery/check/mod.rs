@@ -3,6 +3,7 @@
 mod compose;
 mod dotenv;
 mod entry_points;
+mod exposure;
 mod files;
 mod imported;
 mod interpolate;
@@ -228,7 +229,7 @@ impl Report {
             problems.extend(project.networks.problems(&services, &|name| project.full_name(name)));
         }
         problems.extend(ports::problems(&services, &ports));
-        let services = retain_stored_routes(services, &mut problems);
+        let services = retain_stored_routes(services, &ports, &mut problems);
         rule_syntax::report(&served, traefiks.iter().find_map(|traefik| traefik.is_v3), &mut problems);
 
         problems.sort();
@@ -273,7 +274,11 @@ fn policies_of(route: &LabelRoute) -> &[String] {
 }
 
 /// Keeps only the routes that a node would store for each service, including closed ones.
-fn retain_stored_routes(services: Vec<Service>, problems: &mut Vec<Problem>) -> Vec<Service> {
+fn retain_stored_routes(
+    services: Vec<Service>,
+    ports: &BTreeMap<String, Vec<ports::Port>>,
+    problems: &mut Vec<Problem>,
+) -> Vec<Service> {
     let snapshot = Snapshot { services, ..Snapshot::default() };
     let DesiredRules { granted, conflicts, warnings, .. } =
         DesiredRules::of(SWARM_SOURCE_PREFIX, &snapshot, &StoredRules::new());
@@ -281,6 +286,9 @@ fn retain_stored_routes(services: Vec<Service>, problems: &mut Vec<Problem>) -> 
         let problem = |Conflict { service, label, message, .. }| Problem { service, label, message, severity };
         problems.extend(found.into_iter().map(problem));
     }
+    problems
+        .extend(granted.values().flat_map(|desired| exposure::bypassed_route(desired.service, &desired.route, ports)));
+
     let stored = granted.values().map(|desired| ((desired.service, desired.rule.to_string()), &desired.route));
     let stored: BTreeMap<_, _> = stored.collect();
     let settled = |service: &Service| {

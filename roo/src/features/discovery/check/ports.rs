@@ -14,6 +14,8 @@ use crate::input::yaml::Node;
 pub(super) struct Port {
     /// The port in the container.
     pub(super) target: u16,
+    /// The end of the range that `target` belongs to.
+    pub(super) last_target: u16,
     /// The port on the host, unless Docker picks it.
     pub(super) published: Option<u16>,
     /// The host's address, unless the port is published on all.
@@ -38,7 +40,9 @@ pub(super) fn parse(entry: &Node, scope: &Scope<'_>) -> Result<Vec<Port>, Failur
     let address =
         address.and_then(|text| text.trim_matches(['[', ']']).parse::<IpAddr>().ok()).filter(|ip| !ip.is_unspecified());
     let mut published = range(published).into_iter();
-    Ok(range(target).into_iter().map(|target| Port { target, published: published.next(), address }).collect())
+    let targets = range(target);
+    let last_target = targets.last().copied().unwrap_or_default();
+    Ok(targets.into_iter().map(|target| Port { target, last_target, published: published.next(), address }).collect())
 }
 
 fn range(text: Option<String>) -> Vec<u16> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roo_docker::{DefaultRule, Description, Exposed, Ports, is_proxy_variable};
 
 use super::entry_points::Traefik;
+use super::exposure::is_api_variable;
 use super::labels::{self, Finding};
 use super::ports::{self, Port};
 use super::scope::Scope;
@@ -35,7 +36,7 @@ pub(super) struct Declared {
     /// From `label_file`; `labels` override them.
     file_labels: BTreeMap<String, String>,
     deploy_labels: BTreeMap<String, String>,
-    /// Only the variables that configure another proxy.
+    /// Only the variables that configure another proxy, or Roo's API.
     environment: BTreeMap<String, String>,
     pub(super) ports: Vec<Port>,
     pub(super) networks: BTreeSet<String>,
@@ -104,9 +105,13 @@ impl Declared {
     fn set_environment(&mut self, environment: &Node, scope: &Scope<'_>) -> Result<(), Failure> {
         let listed = environment.items().iter().filter_map(Node::text);
         let listed = listed.map(|item| item.split_once('=').map_or((item, None), |(name, value)| (name, Some(value))));
-        let mapped = environment.entries().map(|(name, node)| (name, node.text()));
-        for (name, written) in
-            listed.chain(mapped).filter(|(name, _)| is_proxy_variable(name) || is_traefik_variable(name))
+        let mapped = environment.entries().map(|(name, node)| match node.value {
+            Value::Bool(flag) if is_api_variable(name) => (name, Some(if flag { "true" } else { "false" })),
+            _ => (name, node.text()),
+        });
+        for (name, written) in listed
+            .chain(mapped)
+            .filter(|(name, _)| is_proxy_variable(name) || is_traefik_variable(name) || is_api_variable(name))
         {
             let value = match written {
                 Some(text) => scope.expand(text, &mut |_| {})?.ok(),
@@ -134,6 +139,17 @@ impl Declared {
     /// Whether this is a node of Roo: its image, with any registry and tag, and no other command than `run`.
     pub(super) fn runs_roo(&self) -> bool {
         self.image_name() == "roo" && self.command.first().is_none_or(|word| word == "run")
+    }
+
+    /// A setting of Roo, from `command` or else from `environment`. A flag without a value is `true`.
+    pub(super) fn setting(&self, flag: &str, variable: &str) -> Option<&str> {
+        let Some(place) = self.command.iter().rposition(|word| word.split('=').next() == Some(flag)) else {
+            return self.environment.get(variable).map(String::as_str);
+        };
+
+        let attached = self.command[place].split_once('=').map(|(_, value)| value);
+        let next = self.command.get(place + 1).map(String::as_str).filter(|word| !word.starts_with('-'));
+        attached.or(next).or(Some("true"))
     }
 
     /// The entry points, if this is Traefik: by its image, or by its arguments.
