@@ -124,6 +124,7 @@ def a_save_overwrites_nobody(page):
     button(page, "Add route").click()
     expect(page.get_by_role("alert")).to_contain_text("exists already")
     page.keyboard.press("Escape")
+    button(page, "Discard").click()
     expect(card(page, "Policies and settings")).to_contain_text("compress")
 
 
@@ -265,6 +266,7 @@ def a_scoped_token_sees_its_routes_until_it_is_revoked(page):
     log_in(page, FIRST.token)
     expect(page.get_by_label("Destinations")).to_have_value("http://unsaved:80")
     page.keyboard.press("Escape")
+    button(page, "Discard").click()
 
 
 def killed_nodes_are_seen(page):

@@ -68,6 +68,15 @@ async fn remove_and_restore_warn_of_a_lost_protection() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_route_is_repaired_copied_and_renamed() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::saying("hello").await?;
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    drive("copies.py", &[node], &upstream).await
+}
+
+#[tokio::test]
 async fn each_route_shows_its_true_status() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let mut closed = service("admin", "a.admin.test,b.admin.test", 1);

@@ -36,6 +36,7 @@ assets! {
     "components/history.js",
     "components/icons.js",
     "components/overlays.js",
+    "components/route-copy.js",
     "components/route-editor.js",
     "components/route-table.js",
     "components/shortcuts.js",

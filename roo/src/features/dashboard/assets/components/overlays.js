@@ -11,15 +11,15 @@ import { icon } from "./icons.js";
 
 const TOAST_MS = 10_000;
 
-/** @type {{title: string, view: () => Child} | null} */
+/** @type {{title: string, view: () => Child, mayDismiss: () => boolean} | null} */
 let dialog = null;
 /** @type {{tone: Tone, message: Child, action?: [string, () => unknown]} | null} */
 let toast = null;
 let toastTimer = 0;
 
-/** @param {string} title @param {() => Child} view */
-export function openDialog(title, view) {
-  dialog = { title, view };
+/** @param {string} title @param {() => Child} view @param {() => boolean} mayDismiss whether Escape closes it now */
+export function openDialog(title, view, mayDismiss = () => true) {
+  dialog = { title, view, mayDismiss };
   render();
 }
 
@@ -38,12 +38,15 @@ export function closeDialog() {
  * @param {boolean} [form.isDestructive]
  * @param {() => Child} form.fields
  * @param {(hasFailed: boolean) => Child} [form.footer] shown beside the buttons
+ * @param {() => boolean} [form.hasEdits] for edits that are not typed, such as a removed list item
  * @param {() => Promise<unknown>} form.submit resolves to `false` to stay open
  */
-export function openForm({ title, action, isDestructive, fields, footer, submit }) {
+export function openForm({ title, action, isDestructive, fields, footer, hasEdits, submit }) {
   /** @type {ApiError | null} */
   let error = null;
   let isBusy = false;
+  let hasInput = false;
+  let isAsking = false;
   const onsubmit = onSubmit(async () => {
     if (isBusy) return;
     [isBusy, error] = [true, null];
@@ -58,27 +61,57 @@ export function openForm({ title, action, isDestructive, fields, footer, submit 
       isBusy = false;
     }
   });
-  const clearError = () => {
+  const recordInput = () => {
     error = null;
+    hasInput = true;
+  };
+  const keepEditing = () => {
+    isAsking = false;
+  };
+  // A second Escape withdraws the question.
+  const mayDismiss = () => {
+    isAsking = !isAsking;
+    return !hasInput && !hasEdits?.();
   };
   // An `oninput` would draw between a checkbox's `input` and `change` events, and undo the click.
-  const oncreate = (/** @type {HTMLElement} */ form) => form.addEventListener("input", clearError, { capture: true });
+  const oncreate = (/** @type {HTMLElement} */ form) => form.addEventListener("input", recordInput, { capture: true });
   const confirm = () => ({ class: isDestructive ? "danger" : "primary", "aria-busy": String(isBusy) });
-  openDialog(title, () =>
+  const actions = () =>
     h(
-      "form",
-      { onsubmit, oncreate },
-      h("div.fields", fields()),
-      h(
-        "footer.actions",
-        error && h("div.aside", notice("error", errorText(error))),
-        footer && h("div.aside", footer(error !== null)),
-        button("Cancel", closeDialog),
-        h("button.button", confirm(), typeof action === "string" ? action : action()),
-      ),
-    ),
+      "footer.actions",
+      error && h("div.aside", notice("error", errorText(error))),
+      footer && h("div.aside", footer(error !== null)),
+      button("Cancel", closeDialog),
+      h("button.button", confirm(), typeof action === "string" ? action : action()),
+    );
+  const view = () =>
+    h("form", { onsubmit, oncreate }, h("div.fields", fields()), isAsking ? discardQuestion(keepEditing) : actions());
+  openDialog(title, view, mayDismiss);
+}
+
+/** @param {() => void} keepEditing */
+function discardQuestion(keepEditing) {
+  const oncreate = (/** @type {HTMLElement} */ element) => element.focus();
+  return h(
+    "footer.actions",
+    { key: "discard" },
+    h("div.aside", { role: "alert" }, "Discard your changes?"),
+    button("Discard", closeDialog, { class: "destructive" }),
+    button("Keep editing", keepEditing, { class: "primary", oncreate }),
   );
 }
+
+function dismissDialog() {
+  if (dialog?.mayDismiss()) closeDialog();
+  else render();
+}
+
+// A page can prevent a dialog's `cancel` event only once in a row, so the key itself is handled.
+addEventListener("keydown", (event) => {
+  if (event.key !== "Escape" || event.isComposing || !document.querySelector("dialog")) return;
+  event.preventDefault();
+  dismissDialog();
+});
 
 /** Errors and toasts with an action stay until they are dismissed. @param {Tone} tone @param {Child} message @param {[string, () => unknown]} [action] */
 export function showToast(tone, message, action) {
@@ -119,7 +152,7 @@ function dialogView(title, body) {
   const own = dialog;
   // Browsers may close a dialog without a `cancel` event, and `close` comes only later.
   const onclose = () => dialog === own && closeDialog();
-  const close = button(icon("close"), closeDialog, { class: "quiet close", "aria-label": "Close" });
+  const close = button(icon("close"), dismissDialog, { class: "quiet close", "aria-label": "Close" });
   return h(
     "dialog",
     { key: title, "aria-label": title, oncreate, oncancel: onclose, onclose },

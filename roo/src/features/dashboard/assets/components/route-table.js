@@ -11,9 +11,6 @@ import { table } from "./table.js";
 
 /** @typedef {import("./table.js").Column<Api.Route>} Column */
 
-/** The share of 5xx responses from which they are pointed out. */
-export const ERROR_SHARE_NOTABLE = 0.01;
-
 /** @param {string} state */
 export function stateName(state) {
   return capitalized(state.replace("-", " "));

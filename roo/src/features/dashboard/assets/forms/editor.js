@@ -55,6 +55,10 @@ class Editor {
     this.timer = setTimeout(() => this.validate(false).then(render), TYPING_MS);
   }
 
+  hasEdits() {
+    return JSON.stringify(this.form.draft.document) !== JSON.stringify(this.subject.stored?.document ?? {});
+  }
+
   /** @returns {Api.RouteDocument} */
   document() {
     if (this.json === null) {
@@ -226,6 +230,7 @@ export function openEditor(subject) {
     action: () => (editor.isReviewing ? confirm : next),
     fields: () => h("div.fields.editor", editor.view()),
     footer: (hasFailed) => (editor.isReviewing || !hasFailed) && editor.footer(),
+    hasEdits: () => editor.hasEdits(),
     submit: () => editor.submit(),
   });
 }

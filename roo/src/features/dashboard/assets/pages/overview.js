@@ -5,10 +5,10 @@ import { rangePicker, trafficCharts } from "../components/charts.js";
 import { findingList, pastProblems, useAttention } from "../components/findings.js";
 import { changeList } from "../components/history.js";
 import { icon } from "../components/icons.js";
-import { ERROR_SHARE_NOTABLE, routeTable } from "../components/route-table.js";
+import { routeTable } from "../components/route-table.js";
 import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { counted, percent } from "../lib/format.js";
+import { counted } from "../lib/format.js";
 import { connection, use } from "../lib/resources.js";
 import { href, param, setParams } from "../lib/router.js";
 import { auth, mayReadAllRoutes } from "../lib/session.js";
@@ -23,7 +23,6 @@ const NOT_LOCKED = "Private addresses can use the API without a token. `roo api 
 
 export function overviewPage() {
   const attention = useAttention();
-  const traffic = use("/roo/v1/traffic");
   const changes = use("/roo/v1/history?limit=30", { stored: true });
   const sort = param("sort") || "requests";
   const routes = use(url`/roo/v1/routes?traffic=1&sort=${sort}&limit=${ROUTES_SHOWN}`, { slot: "top routes" });
@@ -37,7 +36,7 @@ export function overviewPage() {
   const topCard = card("Top routes", topRoutes, h("div.actions", h("span.hint", "last 5 min"), order));
   const isEmpty = routes.data?.length === 0 && mayReadAllRoutes();
   return [
-    h("header.page-header", headline(attention, traffic.data, routes.headers), !isEmpty && rangePicker()),
+    h("header.page-header", headline(attention, routes.headers), !isEmpty && rangePicker()),
     attention.data && attentionCard(attention.data),
     isEmpty ? firstRoute() : trafficCharts("", changes.data),
     isEmpty ? Boolean(changes.data?.length) && changesCard : h("div.columns.level", topCard, changesCard),
@@ -48,10 +47,9 @@ export function overviewPage() {
 
 /**
  * @param {import("../lib/resources.js").Resource<Api.Attention>} attention
- * @param {Api.Traffic | undefined} traffic
  * @returns {[import("../components/basics.js").Tone, string]}
  */
-function verdict({ data, error }, traffic) {
+function verdict({ data, error }) {
   if (connection.isLost || error) return ["info", "Health is unknown"];
   if (!data) return ["info", "Checking…"];
   const { findings, omitted } = data;
@@ -60,18 +58,15 @@ function verdict({ data, error }, traffic) {
   }
   const total = findings.length + omitted;
   if (total) return [findings[0].severity, `${counted(total, "problem")} ${total === 1 ? "needs" : "need"} attention`];
-  const { errors = 0, requests = 0 } = traffic?.recent ?? {};
-  if (errors > requests * ERROR_SHARE_NOTABLE) return ["warning", `${percent(errors, requests)} of requests fail`];
   return ["ok", "Everything is healthy"];
 }
 
 /**
  * @param {import("../lib/resources.js").Resource<Api.Attention>} attention
- * @param {Api.Traffic | undefined} traffic
  * @param {Headers | undefined} routes the headers of the route list
  */
-function headline(attention, traffic, routes) {
-  const [tone, title] = verdict(attention, traffic);
+function headline(attention, routes) {
+  const [tone, title] = verdict(attention);
   const nodes = useNodes().data;
   const certificates = use("/roo/v1/certs?limit=1", { every: 10 }).headers;
   const total = (/** @type {Headers} */ headers) => Number(headers.get("X-Roo-Total"));

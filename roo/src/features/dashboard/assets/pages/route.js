@@ -20,6 +20,7 @@ import { explainer } from "../components/explanation.js";
 import { pastProblems } from "../components/findings.js";
 import { versionList } from "../components/history.js";
 import { openForm, report, showToast } from "../components/overlays.js";
+import { openRouteCopy } from "../components/route-copy.js";
 import { openRouteEditor } from "../components/route-editor.js";
 import { routeStatus, siteLink, useRouteRow } from "../components/route-table.js";
 import { table } from "../components/table.js";
@@ -92,6 +93,8 @@ function actions(route) {
   const isEditable = labelSource(route.source) === undefined;
   return [
     isEditable && button("Edit", () => openRouteEditor(route)),
+    button("Copy", () => openRouteCopy(route.rule, "Copy")),
+    isEditable && button("Rename", () => openRouteCopy(route.rule, "Rename")),
     !route.paused && button("Pause", () => confirmPause(route.rule)),
     isEditable && button("Remove", () => confirmRemove(route), { class: "destructive" }),
   ];
