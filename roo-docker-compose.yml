@@ -15,7 +15,8 @@ services:
       - forenet
     extra_hosts: # each node's own machine, for routes to its ports
       - "host.docker.internal:${ROO_HOST_ADDRESS:-host-gateway}"
-    ports: # host mode preserves the client IP; the API and Raft ports are not published
+    # Host mode preserves the addresses of IPv4 clients. For IPv6, see docs/tutorials/docker-swarm.md#ipv6.
+    ports: # the API and Raft ports are not published
       - target: 80
         published: ${ROO_PUBLISH_HTTP:-80}
         protocol: tcp

@@ -24,6 +24,7 @@ mod forms;
 mod guide;
 mod image;
 mod images;
+mod ipv6;
 mod legacy;
 mod life;
 mod lines;
@@ -49,6 +50,7 @@ mod stage;
 mod standalone;
 mod tasks;
 mod traffic;
+mod tunnel;
 mod volumes;
 mod waking;
 
@@ -82,6 +84,7 @@ fn main() -> ExitCode {
         trial("services_and_containers_are_scaled", 2, scaling::services_and_containers_are_scaled),
         trial("requests_are_held_until_a_service_is_awake", 2, waking::requests_are_held_until_a_service_is_awake),
         trial("the_doctor_finds_overlay_and_ingress_faults", 2, doctor::overlay_and_ingress_faults_are_found),
+        trial("ipv6_visitors_are_reported_until_the_tutorial_is_followed", 2, ipv6::the_tutorial_works),
         trial("ci_deploys_as_the_page_says", 1, ci::the_page_works),
         trial("the_dashboard_is_exposed", 2, dashboard::the_page_works),
         trial("no_second_cluster_behind_a_closed_port", 3, async |fleet| {
@@ -111,6 +114,8 @@ fn main() -> ExitCode {
     trials.push(compose.with_ignored_flag(one_machine::compose_plugin().is_none()));
     let standalone = trial("standalone_containers_get_only_their_requests", 1, standalone::get_only_their_requests);
     trials.push(standalone.with_ignored_flag(skips_long || one_machine::compose_plugin().is_none()));
+    let tunnel = trial("the_tunnel_recipe_survives_a_restart", 1, tunnel::survives_a_restart);
+    trials.push(tunnel.with_ignored_flag(skips_long || one_machine::compose_plugin().is_none()));
     let ended = libtest_mimic::run(&arguments, trials).exit_code();
     fleet::forget_images();
     ended
