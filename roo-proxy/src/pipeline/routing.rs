@@ -32,6 +32,9 @@ use crate::worker::shared::Shared;
 /// Where http-01 challenges are answered (RFC 8555 §8.3).
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
+/// The DNS check of a customer domain requests this path, and recognizes Roo by [`Failure::UnknownChallenge`].
+const DOMAIN_CHECK: &str = "/.well-known/acme-challenge/roo-domain-check";
+
 /// A `..` segment could leave the path that a destination prepends.
 pub(super) const DOT_SEGMENT: Failure = Failure::BadRequest { why: "the path must not have .. as a segment" };
 
@@ -213,8 +216,9 @@ fn forward_challenge(
     id: &RequestId,
     unknown: Failure,
 ) -> Result<RouteAction, Failure> {
-    let forwards =
-        |target: Rc<Target>| forwards_challenges(&client.worker.shared, client.listener(), &target.host, target.port);
+    let forwards = |target: Rc<Target>| {
+        forwards_challenge(&client.worker.shared, client.listener(), (&target.host, target.port), &request.path)
+    };
     if Target::of(request, &client.recent).is_ok_and(forwards) {
         check_and_route(client, request, id)
     } else {
@@ -222,13 +226,11 @@ fn forward_challenge(
     }
 }
 
-/// Whether the host has an HTTP route and Roo orders no certificate for it, so that its service may order one.
-fn forwards_challenges(shared: &Shared, listener: Listener, host: &HostName, port: Option<u16>) -> bool {
+/// Whether the host has a route, whose application may order a certificate of its own.
+fn forwards_challenge(shared: &Shared, listener: Listener, (host, port): (&HostName, Option<u16>), path: &str) -> bool {
     let routes = shared.routes.load();
-    let stream = shared.stream_ports.https.iter().find_map(|port| routes.find_shared_stream(*port, host));
-    let is_ordered = routes.wants_certificate(&host.clone().into())
-        || stream.map_or_else(|| routes.serves(host, Scheme::Https), |entry| entry.route.terminates_tls());
-    !is_ordered && routes.find_on(listener, host, port, Scheme::Http).is_some()
+    let has_route = routes.serves(host, Scheme::Https) || routes.find_on(listener, host, port, Scheme::Http).is_some();
+    has_route && path != DOMAIN_CHECK
 }
 
 /// Whether a request over HTTP gets [`Failure::UnknownChallenge`] in place of its route.
@@ -240,7 +242,7 @@ pub(crate) fn is_unknown_challenge(
 ) -> bool {
     path.starts_with(CHALLENGES)
         && shared.replies.load().find(path.split('?').next().unwrap_or_default()).is_none()
-        && !forwards_challenges(shared, listener, host, port)
+        && !forwards_challenge(shared, listener, (host, port), path)
 }
 
 pub(super) enum RouteMatch {

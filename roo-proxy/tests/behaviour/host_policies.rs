@@ -179,13 +179,15 @@ async fn only_roo_s_own_paths_pass_a_login() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
     let login = json!({"hosts": "*", "except": "own.test/.well-known/acme-challenge", "auth": {"basic": ANN}});
     let route = json!({"to": upstream.url(), "health": {"path": "/health", "interval": "20ms", "rise": 1}});
-    let routes = ["a.test:http", "own.test:http", "tls.test:https", "*:http"].map(|rule| (rule, route.clone()));
+    let routes = ["a.test:http", "own.test:http", "a.test:https", "own.test:https", "tls.test:https", "*:http"]
+        .map(|rule| (rule, route.clone()));
     bench.control.set_routes(table(&[("login", login)], &routes));
     let challenge = "/.well-known/acme-challenge/a-B_1";
     for (host, path, expected) in [
         ("a.test", challenge, 401),
         ("own.test", challenge, 200),
-        ("tls.test", challenge, 404),
+        ("tls.test", challenge, 308),
+        ("other.test", challenge, 404),
         ("192.0.2.1", "/.roo/health", 200),
     ] {
         let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
@@ -193,7 +195,7 @@ async fn only_roo_s_own_paths_pass_a_login() {
     }
     let request = ExplainRequest {
         path: challenge.into(),
-        ..ExplainRequest::new(Scheme::Http, "tls.test".parse().unwrap(), None)
+        ..ExplainRequest::new(Scheme::Http, "other.test".parse().unwrap(), None)
     };
     assert_eq!(bench.control.explain_request(&request).await.refusal.map(|refusal| refusal.status), Some(404));
 }

@@ -118,10 +118,13 @@ async fn replies_come_before_routes() {
         assert!(response.ends_with("\r\n\r\ntoken-1.key"), "{response}");
         assert!(field(&response, "content-type").unwrap().starts_with("text/plain"));
     }
-    // Only a service whose host Roo orders no certificate for gets an unknown challenge.
-    for (host, expected) in [("safe.test", 404), ("unknown.test", 404), ("shop.test", 200)] {
+    // For a host with a route, an unknown challenge is an ordinary request.
+    for (host, expected) in [("safe.test", 308), ("unknown.test", 404), ("shop.test", 200)] {
         let unknown = format!("GET {path}-other HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         assert_eq!(status(&raw(bench.http, &unknown).await), expected, "{host}");
+
+        let domain_check = raw(bench.http, &unknown.replace("token-1-other", "roo-domain-check")).await;
+        assert_eq!(field(&domain_check, "roo-error"), Some("unknown-challenge"), "{host}");
     }
 }
 

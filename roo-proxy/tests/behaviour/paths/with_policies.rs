@@ -124,10 +124,10 @@ async fn a_passthrough_host_gets_its_own_connections_and_challenges() {
     ]));
     bench.control.set_certificates(Certificates::new([bench.authority.issue(&["*.shop.test"])]));
     let mut connection = bench.https2("www.shop.test").await;
-    for (host, reused, challenge) in [("own.shop.test", 421, 200), ("www.shop.test", 200, 404)] {
+    for (host, reused) in [("own.shop.test", 421), ("www.shop.test", 200)] {
         assert_eq!(connection.send_request(request2("GET", host, "/")).await.unwrap().status(), reused);
         let request =
             format!("GET /.well-known/acme-challenge/a HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        assert_eq!(status(&raw(bench.http, &request).await), challenge, "{host}");
+        assert_eq!(status(&raw(bench.http, &request).await), 200, "{host}");
     }
 }
