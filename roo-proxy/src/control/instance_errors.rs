@@ -77,7 +77,9 @@ fn error(member: &Member, now: Instant) -> Option<InstanceError> {
         None => {
             let text = instance.health.as_ref().filter(|_| member.is_unhealthy())?.problem()?;
             Some(match last_connection().filter(|failure| text.contains(&failure.text)) {
-                Some(failure) => InstanceError::Connection(ConnectFailure { text, ..failure }),
+                Some(failure) => {
+                    InstanceError::Connection(ConnectFailure { text, is_connection_refused: false, ..failure })
+                }
                 None => InstanceError::HealthCheck(text),
             })
         }
@@ -98,7 +100,7 @@ impl fmt::Display for InstanceError {
 impl InstanceError {
     fn describe(&self, address: &Address) -> String {
         match self {
-            Self::Connection(failure) if failure.text.starts_with("cannot connect: Connection refused") => {
+            Self::Connection(failure) if failure.is_connection_refused => {
                 format!("nothing is listening on {address} (Connection refused)")
             }
             _ => format!("{address}: {self}"),

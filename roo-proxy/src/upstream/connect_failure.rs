@@ -10,6 +10,8 @@ pub(crate) struct ConnectFailure {
     pub(crate) kind: ConnectFailureKind,
     /// With the system's own error.
     pub(crate) text: String,
+    /// Whether `text` reports nothing but `ECONNREFUSED`.
+    pub(crate) is_connection_refused: bool,
 }
 
 #[derive(Clone)]
@@ -39,7 +41,9 @@ impl ConnectFailure {
             ConnectError::TlsClosed(_) | ConnectError::TlsTimeout => ConnectFailureKind::TlsUnanswered,
             ConnectError::Http2(_) | ConnectError::Http2Timeout => ConnectFailureKind::Http2,
         };
-        ConnectFailure { kind, text: error.to_string() }
+        let is_connection_refused =
+            matches!(error, ConnectError::Refused(error) if error.kind() == ErrorKind::ConnectionRefused);
+        ConnectFailure { kind, text: error.to_string(), is_connection_refused }
     }
 
     /// Whether any client would fail at this address, whatever the settings of the route.
