@@ -8,6 +8,7 @@ mod evidence;
 mod fixes;
 mod network;
 pub mod notify;
+mod notify_refusal;
 mod relays;
 mod requests;
 mod states;

@@ -10,6 +10,7 @@ mod histories_test;
 mod message;
 mod outbox;
 mod quorum;
+mod refusal;
 mod reporter;
 mod routes;
 mod webhook;

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{Method, Request, StatusCode, response};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
+use hyper::body::Incoming;
 use jiff::Timestamp;
 use roo_proxy::outgoing::retry_after;
 use serde_json::json;
 use url::Url;
 
 use super::message::{Message, Status};
+use super::refusal;
 use crate::config::{NotifyConfig, NotifyFormat};
 use crate::features::monitor::Monitor;
 use crate::http_client::BoxError;
@@ -28,8 +30,8 @@ pub(in crate::features::monitor) struct Webhook {
 pub(crate) enum DeliveryError {
     #[error("cannot post to {authority}: {cause}")]
     Unreachable { authority: String, cause: String },
-    #[error("{authority} responded with {status}")]
-    Refused { authority: String, status: StatusCode, retry_after: Duration },
+    #[error("{authority} responded with {status}{}", reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default())]
+    Refused { authority: String, status: StatusCode, retry_after: Duration, reason: Option<String> },
 }
 
 impl DeliveryError {
@@ -52,12 +54,17 @@ impl Webhook {
     pub(super) async fn post(&self, message: &Message, sender: &Monitor) -> Result<(), DeliveryError> {
         let authority = authority(&self.url).to_owned();
         let cause = match tokio::time::timeout(TIMEOUT, self.exchange(message, sender)).await {
-            Ok(Ok(head)) if head.status.is_success() => return Ok(()),
-            Ok(Ok(head)) => {
+            Ok(Ok(response)) if response.status().is_success() => return Ok(()),
+            Ok(Ok(response)) => {
+                let (head, body) = response.into_parts();
+                // Only the administrator who runs the test sees the body. Other errors go to the log.
+                let is_test = matches!(message.status, Status::Test);
+                let reason = if is_test { refusal::reason(body, &self.url).await } else { None };
                 return Err(DeliveryError::Refused {
                     authority,
                     status: head.status,
                     retry_after: retry_after(&head.headers),
+                    reason,
                 });
             }
             Ok(Err(error)) => error.to_string(),
@@ -66,10 +73,10 @@ impl Webhook {
         Err(DeliveryError::Unreachable { authority, cause })
     }
 
-    async fn exchange(&self, message: &Message, sender: &Monitor) -> Result<response::Parts, BoxError> {
+    async fn exchange(&self, message: &Message, sender: &Monitor) -> Result<Response<Incoming>, BoxError> {
         let client = UrlClient::new(&self.url, None)?;
         let request = self.request(&client, message, sender)?;
-        Ok(client.send(request).await?.into_parts().0)
+        client.send(request).await
     }
 
     fn request(
