@@ -56,6 +56,7 @@ struct Book {
     orders: Vec<Order>,
     /// Orders made while there was another for the same names that could be completed.
     doubles: Vec<String>,
+    is_forbidden_by_caa: bool,
 }
 
 struct Order {
@@ -105,6 +106,11 @@ impl Counter {
     /// Orders that were made although there was one for the same names that could be completed, or was.
     pub fn doubles(&self) -> Vec<String> {
         self.book().doubles.clone()
+    }
+
+    /// Refuses new orders as a CA does that a CAA record forbids. Pebble does not read CAA records.
+    pub fn forbid_by_caa(&self, is_forbidden: bool) {
+        self.book().is_forbidden_by_caa = is_forbidden;
     }
 
     /// Keeps the next answer back that tells of a new order.
@@ -167,6 +173,10 @@ async fn exchange(
 ) -> Result<Response<Full<Bytes>>> {
     let (head, body) = request.into_parts();
     let (path, asked) = (head.uri.path().to_owned(), body.collect().await?.to_bytes());
+    if ordered(&asked).is_some() && shared.book.lock().expect("not poisoned").is_forbidden_by_caa {
+        let problem = r#"{"type": "urn:ietf:params:acme:error:caa", "detail": "forbidden", "status": 403}"#;
+        return Ok(Response::builder().status(StatusCode::FORBIDDEN).body(Full::from(problem))?);
+    }
     let (head, body) = sender.send_request(Request::from_parts(head, Full::from(asked.clone()))).await?.into_parts();
     let body = body.collect().await?.to_bytes();
     let location = head.headers.get(LOCATION).and_then(|url| url.to_str().ok());

@@ -16,6 +16,9 @@ use super::ports::{free_address, free_port_at};
 use super::process::Process;
 use super::wait::until;
 
+/// The key ID and HMAC key that Pebble accepts for external account binding. It does not require a binding.
+pub const EAB: (&str, &str) = ("kid", "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s");
+
 /// A running Pebble.
 pub struct Pebble {
     process: Process,
@@ -84,6 +87,7 @@ impl Pebble {
             "tlsPort": tls_port,
             "ocspResponderURL": "",
             "externalAccountBindingRequired": false,
+            "externalAccountMACKeys": { EAB.0: EAB.1 },
         }});
         let file = context.path("pebble.json");
         std::fs::write(&file, config.to_string())?;
