@@ -1,4 +1,6 @@
-//! Configuration errors, and the formatting of error chains.
+//! Configuration errors, the kinds of failed orders, and the formatting of error chains.
+
+use serde::{Deserialize, Serialize};
 
 use crate::directories::LETS_ENCRYPT_PRODUCTION;
 
@@ -39,6 +41,54 @@ pub enum AuthorityError {
         /// What the search met.
         reason: String,
     },
+}
+
+/// Why an order has failed, as far as that decides the fix.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum OrderErrorKind {
+    /// The DNS provider refuses the credentials.
+    DnsCredentials,
+    /// The DNS provider does not have the name's zone.
+    DnsZone,
+    /// The DNS provider did not write the TXT record for another reason, such as an outage.
+    DnsProvider,
+    /// This node's resolver fails, or does not know the name's zone.
+    Resolver,
+    /// The DNS provider has accepted the TXT record, but the zone's name servers do not return it.
+    TxtNotPublished,
+    /// The CA did not find the TXT record.
+    TxtMissed,
+    /// A CAA record forbids the CA.
+    Caa,
+    /// The CA cannot look up the name.
+    NameLookup,
+    /// The CA got a wrong challenge response from the name's address.
+    WrongResponse,
+    /// The CA cannot connect to the name's address.
+    Connection,
+    /// The CA requires external account binding, or refuses its credentials.
+    ExternalAccount,
+    /// The CA requires a contact address, or refuses the configured address.
+    Contact,
+    /// The CA does not offer the configured profile.
+    Profile,
+    /// The CA gave no usable response.
+    CaUnreachable,
+    /// The CA reports a rate limit.
+    RateLimit,
+    /// Any other error, or a kind that only a later release knows.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+impl OrderErrorKind {
+    /// Whether the TXT record was not written, so that the attempt has cost no validation.
+    pub(crate) fn is_failed_write(self) -> bool {
+        matches!(self, Self::DnsCredentials | Self::DnsZone | Self::DnsProvider | Self::Resolver)
+    }
 }
 
 /// The error and its causes in one line, each said once.

@@ -44,6 +44,7 @@
 //! - Only the holder of the claim talks to the authority; after the claim it checks the store again.
 //! - An order is stored before it is made at the authority, and is looked for and finished rather than repeated.
 //! - A name that failed is not tried before its back-off is over, whichever node is asked, and across restarts.
+//!   Changed settings end the back-off once.
 //! - Private keys leave this crate only as values for the vault; they have no `Debug` and are never logged.
 //!
 //! # Layout
@@ -88,10 +89,11 @@ pub use dns::{
     AcmeDns, AcmeDnsAccount, AddressRecords, DnsConfig, DnsHook, DnsProvider, DnsProviderKind, DnsUpdate, DnsVariables,
     DnsWriter, PublishedAddresses, ServedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
 };
-pub use error::AuthorityError;
+pub use error::{AuthorityError, OrderErrorKind};
 pub use http_client::{Connecting, Network, Verifier, set_network};
 pub use issuer::account::account_url;
 pub use issuer::account::rollover::{RollOverError, roll_over};
+pub use issuer::ca_check::{CaProblem, ca_problem};
 pub use issuer::order::stored::order_waits_for;
 pub use issuer::{CLAIM, Issuer};
 pub use probe::Probe;

@@ -75,13 +75,13 @@ impl Session {
         }
         let url = registered.map_err(|fault| match fault {
             Fault::Refused { ref reason } if is_of_contact(&fault) => {
-                Fault::Refused { reason: format!("{reason} (set --acme-email to an address that the CA accepts)") }
+                Fault::Refused { reason: reason.with_hint("set --acme-email to an address that the CA accepts") }
             }
             _ if eab.is_none() && fault.is_of_type("externalAccountRequired") => {
                 AuthorityError::ExternalAccount { url: config.directory.clone() }.into()
             }
             Fault::Refused { reason } if eab.is_some() => Fault::Refused {
-                reason: format!("{reason} (EAB credentials may expire or work only once: check --acme-eab)"),
+                reason: reason.with_hint("EAB credentials may expire or work only once: check --acme-eab"),
             },
             fault => fault,
         })?;
@@ -128,7 +128,7 @@ impl Session {
         let Err(fault) = caller.change_key(&next).await else { return Ok(()) };
         // Not every CA that can't do it says so in a way that is known to mean no: what counts is which key it knows.
         if !caller.knows(&next).await? && caller.knows_its_own().await? {
-            return Err(Fault::Refused { reason: fault.to_string() });
+            return Err(Fault::refused(fault.to_string()));
         }
         Err(fault)
     }
@@ -231,8 +231,7 @@ impl Session {
         reason: Reason,
     ) -> Result<(), Fault> {
         let key = key_of(key_pem).and_then(|der| Key::new(&der));
-        let key =
-            key.map_err(|_| Fault::Refused { reason: "the certificate's key type cannot sign a request".to_owned() })?;
+        let key = key.map_err(|_| Fault::refused("the certificate's key type cannot sign a request"))?;
         Caller::new(Https::new(config, settings)?, &config.directory, "", key).revoke(leaf, code_of(reason)).await
     }
 
@@ -251,7 +250,7 @@ impl Session {
         match with_retries!(async { with_nonces!(self.account.order(url.to_owned())).map_err(Fault::from) }) {
             Ok(order) => Ok(Order::new(order)),
             // An order of another account, a URL of another server, or forgotten: in each case not ours to use.
-            Err(Fault::Refused { reason }) => Err(Fault::OrderGone { reason }),
+            Err(Fault::Refused { reason }) => Err(Fault::OrderGone { reason: reason.text }),
             Err(fault) => Err(fault),
         }
     }

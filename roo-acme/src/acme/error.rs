@@ -21,10 +21,10 @@ pub(crate) enum Fault {
     Limited { reason: String, retry_after: Option<Duration> },
     /// The CA said no.
     #[error("the ACME CA refused: {reason}")]
-    Refused { reason: String },
+    Refused { reason: Refusal },
     /// The CA said no for a reason of its own; another one may well issue.
     #[error("the ACME CA refused: {reason}")]
-    Unwilling { reason: String },
+    Unwilling { reason: Refusal },
     /// The CA does not know the order, or will never complete it.
     #[error("the order no longer exists at the ACME CA: {reason}")]
     OrderGone { reason: String },
@@ -56,10 +56,36 @@ pub(crate) enum Fault {
     Setup(#[from] AuthorityError),
 }
 
+/// Why the CA has refused a request.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct Refusal {
+    /// The problem type without its URN prefix, such as `caa`, if the CA has sent one.
+    pub(crate) problem_type: Option<String>,
+    pub(crate) text: String,
+}
+
+impl Refusal {
+    pub(crate) fn with_hint(&self, hint: &str) -> Self {
+        Self { problem_type: self.problem_type.clone(), text: format!("{} ({hint})", self.text) }
+    }
+}
+
+impl From<String> for Refusal {
+    fn from(text: String) -> Self {
+        Self { problem_type: None, text }
+    }
+}
+
 impl Fault {
+    /// A refusal without a problem type.
+    pub(crate) fn refused(text: impl Into<String>) -> Self {
+        Self::Refused { reason: Refusal::from(text.into()) }
+    }
+
     /// Whether the CA refused with a problem of this type (RFC 8555 section 6.7).
     pub(crate) fn is_of_type(&self, kind: &str) -> bool {
-        matches!(self, Self::Refused { reason } | Self::Unwilling { reason } if reason.split([':', ';']).next() == Some(kind))
+        matches!(self, Self::Refused { reason } | Self::Unwilling { reason } if reason.problem_type.as_deref() == Some(kind))
     }
 
     /// The delay that the CA has asked for.
@@ -105,12 +131,15 @@ impl From<&Problem> for Fault {
     fn from(problem: &Problem) -> Self {
         let reason = describe(problem);
         let kind = problem.r#type.as_deref().unwrap_or_default();
-        match kind.strip_prefix(URN).unwrap_or(kind) {
+        let kind = kind.strip_prefix(URN).unwrap_or(kind);
+        let refusal = Refusal { problem_type: Some(kind.to_owned()), text: reason.clone() };
+
+        match kind {
             "rateLimited" => Self::Limited { reason, retry_after: None },
             "accountDoesNotExist" => Self::AccountGone { reason },
             "serverInternal" | "badNonce" => Self::Unreachable { reason },
-            "caa" | "rejectedIdentifier" | "externalAccountRequired" => Self::Unwilling { reason },
-            _ => Self::Refused { reason },
+            "caa" | "rejectedIdentifier" | "externalAccountRequired" => Self::Unwilling { reason: refusal },
+            _ => Self::Refused { reason: refusal },
         }
     }
 }

@@ -92,7 +92,7 @@ impl Order {
             let awaited = authorization.status == AuthorizationStatus::Pending;
             let Some(challenge) = authorization.challenge(type_of(kind)) else { continue };
             if !is_token(&challenge.token) {
-                return Err(Fault::Refused { reason: "its challenge has an invalid token".to_owned() });
+                return Err(Fault::refused("its challenge has an invalid token"));
             }
             let authorization = challenge.key_authorization();
             let (key_authorization, dns_value) = (authorization.as_str().to_owned(), authorization.dns_value());
@@ -231,7 +231,7 @@ impl Order {
         if let Some(problem) = self.inner.state().error.as_ref().filter(|problem| has_reason(problem)) {
             return Fault::from(problem);
         }
-        let unknown = || Fault::Refused { reason: format!("the order became invalid, and {NO_REASON}") };
+        let unknown = || Fault::refused(format!("the order became invalid, and {NO_REASON}"));
         self.challenge_error(None).await.or(last).unwrap_or_else(unknown)
     }
 
@@ -268,8 +268,9 @@ impl Order {
 fn reason_of(fault: &Fault) -> Option<Fault> {
     match fault {
         Fault::Refused { reason } => Some(Fault::Refused { reason: reason.clone() }),
-        Fault::Unwilling { reason } | Fault::Unreachable { reason } | Fault::Unavailable { reason, .. } => {
-            Some(Fault::Unwilling { reason: reason.clone() })
+        Fault::Unwilling { reason } => Some(Fault::Unwilling { reason: reason.clone() }),
+        Fault::Unreachable { reason } | Fault::Unavailable { reason, .. } => {
+            Some(Fault::Unwilling { reason: reason.clone().into() })
         }
         _ => None,
     }

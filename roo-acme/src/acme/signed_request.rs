@@ -141,7 +141,7 @@ impl Caller {
     /// Puts `next` in the place of the account's key (RFC 8555 section 7.3.5).
     pub(super) async fn change_key(&self, next: &Key) -> Result<(), Fault> {
         let Some(url) = &self.directory().await?.key_change else {
-            return Err(Fault::Refused { reason: "it does not support account key rollover".to_owned() });
+            return Err(Fault::refused("it does not support account key rollover"));
         };
         let protected = json!({ "alg": next.algorithm(), "jwk": next.jwk(), "url": url });
         let change = json!({ "account": self.account, "oldKey": self.key.jwk() });
@@ -151,7 +151,7 @@ impl Caller {
     /// Has the CA revoke a certificate (RFC 8555 section 7.6). One that was revoked before is no error.
     pub(super) async fn revoke(&self, leaf: &[u8], reason: u8) -> Result<(), Fault> {
         let Some(url) = &self.directory().await?.revoke_cert else {
-            return Err(Fault::Refused { reason: "it does not support revocation".to_owned() });
+            return Err(Fault::refused("it does not support revocation"));
         };
         let request = json!({ "certificate": BASE64_URL_SAFE_NO_PAD.encode(leaf), "reason": reason });
         match self.post(url, Some(&request)).await {

@@ -66,8 +66,8 @@ pub enum ImportError {
 
 impl Certificate {
     /// Reads the certificates in `chain` and the key in `key`, PEM each; they may be the same text. The leaf is the one
-    /// that has the key; after it come its issuers, as far as they are there, without the root. What does not belong to
-    /// the chain is left out.
+    /// that has the key; after it come its issuers, as far as they are there, without the root unless that has signed
+    /// the leaf. What does not belong to the chain is left out.
     ///
     /// # Errors
     /// [`ImportError::Expired`] and [`ImportError::NoNames`] only after everything else was found right.
@@ -157,7 +157,9 @@ fn unusable_rsa_size(pem: &str) -> Option<usize> {
     Some(key.key_size()).filter(|bits| !(2048..=8192).contains(bits))
 }
 
-/// The certificate at `leaf` and its issuers, each signed by the next; roots are left out.
+/// The certificate at `leaf` and its issuers, each signed by the next; a root is left out after an intermediate.
+///
+/// A root that has signed the leaf stays, as the evidence that no intermediate is missing.
 fn ordered(pems: &[String], leaf: usize) -> Result<String, CertificateError> {
     let mut ders = Vec::new();
     for pem in pems {
@@ -172,7 +174,9 @@ fn ordered(pems: &[String], leaf: usize) -> Result<String, CertificateError> {
     }
     let mut chain = vec![leaf];
     while let Some(next) = chain.last().and_then(|last| issuer_of(&parsed, *last)) {
-        if chain.contains(&next) || parsed[next].subject() == parsed[next].issuer() {
+        let is_root = parsed[next].subject() == parsed[next].issuer();
+        let is_needed = chain.len() == 1 && parsed[leaf].subject() != parsed[leaf].issuer();
+        if chain.contains(&next) || is_root && !is_needed {
             break;
         }
         chain.push(next);

@@ -1,5 +1,6 @@
 //! A certificate with its key, how it is stored, and what may be shown of it.
 
+mod chain;
 pub(crate) mod import;
 pub(crate) mod internal_ca;
 pub(crate) mod inventory;

@@ -68,11 +68,11 @@ pub struct UnknownChallenge {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Challenges {
     /// In order of preference, each once; empty for the default.
-    preference: Vec<Challenge>,
+    pub(super) preference: Vec<Challenge>,
     /// How dns-01 is done, if it can be.
     dns: Option<Arc<DnsConfig>>,
-    /// The fixed delay after a TXT record is written.
-    pub(crate) dns_delay: Duration,
+    /// The fixed delay after a TXT record is written. If it is `None`, the issuer chooses a delay.
+    pub(crate) dns_delay: Option<Duration>,
     /// Whether each name is proven, though a wildcard's certificate would do for it.
     each_name: bool,
     /// How names are looked at, if they are.
@@ -99,10 +99,10 @@ impl Challenges {
     }
 
     /// Waits for `delay` after a TXT record is written, before [`DnsConfig::wait`] begins. If no name server responds then,
-    /// the CA validates at once.
+    /// the CA validates at once. Any `delay`, including zero, turns off the automatic delay.
     #[must_use]
     pub fn with_dns_delay(mut self, delay: Duration) -> Self {
-        self.dns_delay = delay;
+        self.dns_delay = Some(delay);
         self
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod challenge;
 pub(crate) mod clock;
 pub(crate) mod customers;
 pub(crate) mod eligibility;
+pub(crate) mod fingerprint;
 pub(crate) mod rate_limits;
 pub(crate) mod settings;
 pub(crate) mod transport;

@@ -39,7 +39,7 @@ pub(super) async fn server_addresses(resolver: Option<SocketAddr>, host: &str) -
     }
     match tokio::net::lookup_host((host, 0)).await {
         Ok(found) => Ok(found.map(|address| address.ip()).collect()),
-        Err(error) => Err(DnsError::Lookup { name: host.to_owned(), what: "the addresses", reason: error.to_string() }),
+        Err(error) => Err(DnsError::ServerAddress { name: host.to_owned(), reason: error.to_string() }),
     }
 }
 
@@ -47,6 +47,8 @@ pub(super) async fn server_addresses(resolver: Option<SocketAddr>, host: &str) -
 pub(crate) struct Lookup {
     /// One for each server, in the order of `resolv.conf`. With several servers, hickory takes the fastest response.
     clients: Vec<TokioResolver>,
+    /// The addresses of those servers, for error messages.
+    resolvers: String,
 }
 
 impl Lookup {
@@ -70,12 +72,13 @@ impl Lookup {
         options.timeout = TIMEOUT;
         options.attempts = 0;
         options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
+        let resolvers = servers.iter().map(|server| server.ip.to_string()).collect::<Vec<_>>().join(", ");
         let clients = servers.into_iter().map(|server| {
             let config = ResolverConfig::from_parts(None, vec![], vec![server]);
             let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
             builder.with_options(options.clone()).build().map_err(no_resolver)
         });
-        Ok(Self { clients: clients.collect::<Result<_, _>>()? })
+        Ok(Self { clients: clients.collect::<Result<_, _>>()?, resolvers })
     }
 
     /// The first answer, which may be that there are no records. A server is asked only after the one before it has failed.
@@ -149,7 +152,7 @@ impl Lookup {
     /// The name servers of the zone that holds `name`.
     pub(crate) async fn name_servers(&self, name: &str) -> Result<Vec<String>, DnsError> {
         let mut at = parse(name)?;
-        while at.num_labels() > 0 {
+        while may_be_zone(&at) {
             let found = self.records(&at, RecordType::NS, "the name servers").await?;
             let servers = found.into_iter().filter_map(|data| match data {
                 RData::NS(server) => Some(text(&server.0)),
@@ -169,7 +172,7 @@ impl Lookup {
     pub(crate) async fn zone(&self, name: &str) -> Result<String, DnsError> {
         let failed = |reason: String| DnsError::Lookup { name: name.to_owned(), what: "the zone", reason };
         let mut at = parse(name)?;
-        while at.num_labels() > 0 {
+        while may_be_zone(&at) {
             match self.ask(|client| client.lookup(at.clone(), RecordType::SOA)).await {
                 Ok(found) => {
                     // For a CNAME, the response can carry the SOA record of its target.
@@ -183,7 +186,10 @@ impl Lookup {
             }
             at = at.base_name();
         }
-        Err(failed("there is no SOA record; check --acme-resolver".to_owned()))
+        Err(failed(format!(
+            "the resolver {} returns no SOA record for the domain; if the domain exists, set --acme-resolver to a public resolver",
+            self.resolvers
+        )))
     }
 
     /// What is stored at `name` itself; nothing if it does not exist.
@@ -201,6 +207,19 @@ impl Lookup {
             Err(error) if error.is_no_records_found() => Ok(Vec::new()),
             Err(error) => Err(DnsError::Lookup { name: text(name), what, reason: error.to_string() }),
         }
+    }
+}
+
+/// Whether `name` can be a user's zone, unlike a registry's `com` or `co.uk`.
+///
+/// A LAN's resolver that answers for `shop.com` itself often has no SOA or NS record there, so a search would end at `com`.
+fn may_be_zone(name: &Name) -> bool {
+    match text(name).as_str() {
+        // Roo treats `.example` as a public top-level domain.
+        "" | "example" => false,
+        "home.arpa" => true,
+        name => psl::suffix(name.as_bytes())
+            .is_none_or(|suffix| suffix.typ() != Some(psl::Type::Icann) || suffix.as_bytes() != name.as_bytes()),
     }
 }
 
@@ -222,3 +241,18 @@ pub(super) fn text(name: &Name) -> String {
 const ATTEMPTS: usize = 3;
 /// For one question to one server.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registrys_domain_is_never_the_zone() {
+        for name in [".", "com", "ORG", "co.uk", "xn--p1ai", "example"] {
+            assert!(!may_be_zone(&parse(name).expect("a name")), "{name}");
+        }
+        for name in ["shop.com", "shop.co.uk", "duckdns.org", "dedyn.io", "lan", "internal", "home.arpa"] {
+            assert!(may_be_zone(&parse(name).expect("a name")), "{name}");
+        }
+    }
+}

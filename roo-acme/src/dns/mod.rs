@@ -22,6 +22,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::error::OrderErrorKind;
+
 pub use acme_dns::{AcmeDns, AcmeDnsAccount};
 pub use addresses::{AddressRecords, PublishedAddresses, ServedAddresses};
 pub use hook::DnsHook;
@@ -67,6 +69,21 @@ impl DnsWriter {
         match self {
             Self::Provider(provider) => provider.propagation_timeout(),
             Self::Update(_) | Self::AcmeDns(_) | Self::Hook(_) => Duration::from_mins(1),
+        }
+    }
+
+    /// Whether a company runs the name servers. Those are usually anycast, so the CA queries other machines than Roo does.
+    pub(crate) fn is_hosted(&self) -> bool {
+        matches!(self, Self::Provider(provider) if provider.is_hosted())
+    }
+
+    /// The server, program or provider that receives the records. Contains no credential.
+    pub(crate) fn destination(&self) -> String {
+        match self {
+            Self::Update(update) => format!("{}:{}", update.host, update.port),
+            Self::AcmeDns(_) => "acme-dns".to_owned(),
+            Self::Hook(hook) => hook.program.display().to_string(),
+            Self::Provider(provider) => provider.name().to_owned(),
         }
     }
 }
@@ -179,6 +196,8 @@ pub(crate) enum DnsError {
     NoResolver { reason: String },
     #[error("cannot look up {what} of {name}: {reason}")]
     Lookup { name: String, what: &'static str, reason: String },
+    #[error("cannot look up the addresses of {name}: {reason}")]
+    ServerAddress { name: String, reason: String },
     #[error("the CNAME chain of {name} is longer than {ALIASES_MAX} records")]
     Aliases { name: String },
     #[error("the DNS server {server} does not respond: {reason}")]
@@ -207,7 +226,20 @@ pub(crate) enum DnsError {
     #[error("the hook {program} {action}: {reason}")]
     Hook { program: String, action: &'static str, reason: String },
     #[error("{provider} cannot update the zone {zone}: {reason}")]
-    Provider { provider: &'static str, zone: String, reason: String },
+    Provider { provider: &'static str, zone: String, reason: String, kind: OrderErrorKind },
+}
+
+impl DnsError {
+    pub(crate) fn kind(&self) -> OrderErrorKind {
+        match self {
+            Self::Provider { kind, .. } => *kind,
+            Self::Refused { .. } | Self::Key { .. } => OrderErrorKind::DnsCredentials,
+            Self::NoZone { .. } => OrderErrorKind::DnsZone,
+            Self::NoResolver { .. } | Self::Lookup { .. } => OrderErrorKind::Resolver,
+            Self::NotVisible { .. } => OrderErrorKind::TxtNotPublished,
+            _ => OrderErrorKind::DnsProvider,
+        }
+    }
 }
 
 /// Aliases from the name of a challenge to where its record is.

@@ -1,7 +1,8 @@
 //! Whether a TXT record has reached every name server of its zone.
 //!
 //! To see whether the record has appeared, Roo asks the zone's name servers, first by UDP and then by TCP. It ignores a
-//! server that does not respond or reports an error.
+//! server that does not respond or reports an error. It also ignores a denial without the AA flag, which comes from a
+//! cache, for example if a router redirects port 53. A server in `--acme-dns-servers` may be a resolver, so its denial counts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -51,14 +52,15 @@ pub(super) async fn check(config: &DnsConfig, record: &DnsRecord) -> Result<Prop
     let mut queries = JoinSet::new();
     for server in servers {
         let owner = owner.clone();
-        queries.spawn(async move { (server.records(&owner, RecordType::TXT).await, server.name) });
+        queries.spawn(async move { (server.response(&owner, RecordType::TXT).await, server.name) });
     }
     let (mut missing, mut silent, mut sets) = (Vec::new(), Vec::new(), Vec::new());
-    for (records, server) in queries.join_all().await {
-        match records.as_deref().map(TxtSet::of) {
+    for (response, server) in queries.join_all().await {
+        let is_authoritative = response.as_ref().is_some_and(|response| response.metadata.authoritative);
+        match response.map(|response| TxtSet::of(&response.answers)) {
             Some(set) if set.values.contains(&record.value) => sets.push(set),
-            Some(_) => missing.push(server),
-            None => silent.push(server),
+            Some(_) if is_authoritative || !config.servers.is_empty() => missing.push(server),
+            _ => silent.push(server),
         }
     }
     if !missing.is_empty() {

@@ -119,11 +119,8 @@ impl DnsUpdate {
             return Ok(SocketAddr::new(ip, self.port));
         }
         let addresses = server_addresses(config.resolver, &self.host).await?;
-        let none = || DnsError::Lookup {
-            name: self.host.clone(),
-            what: "the addresses",
-            reason: "there are none; see --acme-dns".to_owned(),
-        };
+        let none =
+            || DnsError::ServerAddress { name: self.host.clone(), reason: "there are none; see --acme-dns".to_owned() };
         addresses.first().map(|ip| SocketAddr::new(*ip, self.port)).ok_or_else(none)
     }
 

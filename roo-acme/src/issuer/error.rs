@@ -260,8 +260,8 @@ mod tests {
         IssueError::Acme(fault)
     }
 
-    fn reason() -> String {
-        "because".to_owned()
+    fn reason<T: From<String>>() -> T {
+        "because".to_owned().into()
     }
 
     #[test]

@@ -12,14 +12,15 @@ use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::ca_list::Cas;
 use crate::config::challenge::Challenge;
 use crate::config::eligibility::is_address;
-use crate::error::with_sources;
+use crate::config::fingerprint::Fingerprint;
+use crate::error::{OrderErrorKind, with_sources};
 use crate::issuer::dns_watch;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::ledger_cache::LedgerCache;
-use crate::issuer::store::{FencedStore, attempts_of, wish_of};
-use crate::schedule::attempts::{Attempts, Cause, Failure};
+use crate::issuer::store::{FencedStore, attempts_of};
+use crate::schedule::attempts::{Attempts, Cause, Failure, one_line};
 use crate::schedule::ca_selection::{Choice, Seeker, choose};
-use crate::schedule::request::Wish;
+use crate::schedule::challenge_history::ChallengeHistory;
 use crate::storage::{Vault, VaultError};
 
 /// Records failures in the ledgers and in the attempts of the name, and schedules the retry.
@@ -31,30 +32,30 @@ pub(crate) struct FailureRecorder<V> {
 
 impl<V: Vault> FailureRecorder<V> {
     /// Counts and stores a failure of `name`; if the store cannot, this node alone remembers it.
+    ///
+    /// `request` is the manual request that was pending when the attempt began. A later request gets its own attempt.
     pub(crate) async fn record(
         &self,
         name: &str,
         ca: Option<&AcmeConfig>,
         error: &IssueError,
+        request: Option<Timestamp>,
     ) -> Result<Attempts, ClaimLost> {
         let now = self.store.now();
-        let cas = match self.authority.for_name(name) {
-            Authority::Acme(cas) if cas.is_choice() => Some(cas),
-            _ => None,
-        };
-        let mut failure = error.failure(now);
-        if let (Some(config), Some(_)) = (ca, cas) {
-            failure.error = format!("{}: {}", config.directory, failure.error);
-            failure.ca = error.is_of_ca().then(|| config.directory.clone());
-        }
-
-        let kinds = ca.and_then(|config| config.challenges.for_name(name, None).ok()).unwrap_or_default();
-        let mut is_in_history = false;
-        if let Some(challenge) = failure.challenge {
-            failure.types = kinds.len();
-            is_in_history = self.store.note_result(name, challenge, Some(&failure.error)).await.is_ok();
-        }
+        let mut failure = self.describe(name, ca, error, now);
+        let error_kind = error.kind(ca);
+        let history = self.update_history(name, &failure, error_kind).await;
         metrics::counter!("roo_acme_orders_total", "result" => failure.kind.label()).increment(1);
+
+        // An attempt that began with an error of the DNS provider covers dns-01 beside another type.
+        let kinds = self.challenge_types(name);
+        let may_retry_provider =
+            kinds.len() > 1 && kinds.contains(&Challenge::Dns01) && !self.ledgers.is_rationed(name);
+        let provider_error = history.provider_error().filter(|_| may_retry_provider && failure.challenge.is_some());
+        let types = kinds.len() - usize::from(provider_error.is_some());
+        if failure.challenge.is_some() {
+            failure.types = types;
+        }
 
         let earlier = self.store.attempts(name).await;
         let is_unread = earlier.as_ref().is_err_and(IssueError::is_of_store);
@@ -62,23 +63,23 @@ impl<V: Vault> FailureRecorder<V> {
         let left = self.remaining_validity(name, now).await;
         let mut attempts = Attempts::after(earlier.as_ref(), &failure, now, fastrand::f64(), left);
         attempts.at_acme = ca.is_some() || self.authority.validates(name);
-        self.add_earlier_errors(name, &failure, is_in_history, &mut attempts).await;
+        attempts.txt_misses = attempts.txt_misses.saturating_add(u8::from(error_kind == OrderErrorKind::TxtMissed));
+        attempts.note_settings(Fingerprint::of(&self.authority));
+        list_errors(&mut attempts, &failure, error_kind, &history, &kinds);
         set_cause(&mut attempts, name, ca, error, &kinds).await;
 
         if let Some(config) = ca {
-            if error.concerns_all_names(name) {
-                self.ledgers.note_outage(config, now, attempts.next_at).await?;
-            }
-            if let Some(scope) = error.limit_scope(name) {
-                self.ledgers.note_rate_limit(config, name, scope, failure.retry_at.unwrap_or(attempts.next_at)).await?;
-            }
+            self.note_at_ca(config, name, error, &failure, &mut attempts).await?;
         }
-        if let (Some(cas), Some(failed_ca)) = (cas, &failure.ca) {
-            attempts.next_at = self.retry_time(cas, name, failed_ca, &attempts, now);
+        attempts.note_request(request, earlier.as_ref(), &failure, types);
+        if provider_error.is_some() && failure.retry_at.is_none() && !error.is_of_ca() {
+            attempts.retry_provider(earlier.as_ref(), &failure, fastrand::f64());
         }
 
-        let wish = self.store.read(wish_of(name), Wish::decode).await.unwrap_or_default().map(|wish| wish.at);
-        attempts.note_request(wish, earlier.as_ref(), &failure, kinds.len());
+        let own_errors = provider_error.into_iter().chain([failure.error.as_str()]).map(one_line).collect();
+        let ca_count = self.several_cas(name).map_or(1, |cas| cas.for_name(name).count());
+        attempts.note_request_errors(earlier.as_ref(), &failure, own_errors, ca_count);
+
         if is_unread {
             // Saving would reset the stored count of failures, and with it the backoff.
             tracing::warn!(name, "cannot read the earlier attempts, so the failed attempt is not stored");
@@ -95,15 +96,69 @@ impl<V: Vault> FailureRecorder<V> {
         left.filter(|left| !left.is_zero())
     }
 
-    /// Makes the last error list the errors of all challenge types that have failed.
-    async fn add_earlier_errors(&self, name: &str, failure: &Failure, is_in_history: bool, attempts: &mut Attempts) {
-        if attempts.challenge.is_some()
-            && !failure.revocation
-            && let Ok(history) = self.store.history(name).await
-        {
-            let own = Some(attempts.last_error.as_str()).filter(|_| !is_in_history);
-            attempts.last_error = own.into_iter().chain(history.errors()).collect::<Vec<_>>().join("; ");
+    /// The CAs, if there is a fallback.
+    fn several_cas(&self, name: &str) -> Option<&Cas> {
+        match self.authority.for_name(name) {
+            Authority::Acme(cas) if cas.is_choice() => Some(cas),
+            _ => None,
         }
+    }
+
+    fn challenge_types(&self, name: &str) -> Vec<Challenge> {
+        match self.authority.for_name(name) {
+            Authority::Acme(cas) => cas.challenges().for_name(name, None).unwrap_or_default(),
+            Authority::Internal | Authority::Off => Vec::new(),
+        }
+    }
+
+    fn describe(&self, name: &str, ca: Option<&AcmeConfig>, error: &IssueError, now: Timestamp) -> Failure {
+        let mut failure = error.failure(now);
+        if error.kind(ca) == OrderErrorKind::TxtMissed {
+            failure.error.push_str(" (if the DNS provider is slow to publish records, set a longer --acme-dns-delay)");
+        }
+
+        if let (Some(config), Some(_)) = (ca, self.several_cas(name)) {
+            failure.error = format!("{}: {}", config.directory, failure.error);
+            failure.ca = error.is_of_ca().then(|| config.directory.clone());
+        }
+        failure
+    }
+
+    /// Adds a failed challenge to the name's history, and returns the history. It is empty if the store fails.
+    async fn update_history(&self, name: &str, failure: &Failure, kind: OrderErrorKind) -> ChallengeHistory {
+        if let Some(challenge) = failure.challenge
+            && self.store.note_result(name, challenge, Some((kind, &failure.error))).await.is_err()
+        {
+            return ChallengeHistory::default();
+        }
+        self.store.history(name).await.unwrap_or_default()
+    }
+
+    /// Records an outage or a rate limit of the CA, and moves the retry to another CA if one can take it.
+    async fn note_at_ca(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        error: &IssueError,
+        failure: &Failure,
+        attempts: &mut Attempts,
+    ) -> Result<(), ClaimLost> {
+        let now = attempts.last_at;
+        let until = failure.retry_at.unwrap_or(attempts.next_at);
+        let is_asked_by_ca = failure.retry_at.is_some() || error.kind(Some(config)) == OrderErrorKind::RateLimit;
+        attempts.note_ca_wait(&config.directory, is_asked_by_ca.then_some(until));
+
+        if error.concerns_all_names(name) {
+            self.ledgers.note_outage(config, now, attempts.next_at, is_asked_by_ca).await?;
+        }
+        if let Some(scope) = error.limit_scope(name) {
+            self.ledgers.note_rate_limit(config, name, scope, until).await?;
+        }
+
+        if let (Some(cas), Some(failed_ca)) = (self.several_cas(name), &failure.ca) {
+            attempts.next_at = self.retry_time(cas, name, failed_ca, attempts, now);
+        }
+        Ok(())
     }
 
     /// The retry is immediate if a CA other than `failed_ca` can take the order.
@@ -129,6 +184,30 @@ impl<V: Vault> FailureRecorder<V> {
         }
         Ok(())
     }
+}
+
+/// Lists the error of `failure` and the last error of each failing challenge type in `kinds`, with the error to fix first.
+fn list_errors(
+    attempts: &mut Attempts,
+    failure: &Failure,
+    error_kind: OrderErrorKind,
+    history: &ChallengeHistory,
+    kinds: &[Challenge],
+) {
+    let lists_challenges = attempts.challenge.is_some() && !failure.revocation;
+    let mut results = history.failures();
+    results.retain(|result| lists_challenges && kinds.contains(&result.challenge));
+
+    let mut messages = Vec::new();
+    if results.iter().all(|result| Some(result.challenge) != failure.challenge) {
+        messages.push(one_line(&failure.error));
+        attempts.error_kinds.push((failure.challenge, error_kind));
+    }
+    for result in results {
+        messages.extend(result.error.clone());
+        attempts.error_kinds.push((Some(result.challenge), result.error_kind));
+    }
+    attempts.last_error = messages.join("; ");
 }
 
 /// Records the cause of the failure and, after a failed validation, the name's DNS state.

@@ -10,6 +10,7 @@ use crate::cert::renewal::{self, Renewal};
 use crate::cert::{Certificate, Facts, Managed};
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::customers::Customers;
+use crate::config::fingerprint::Fingerprint;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::failures::FailureRecorder;
 use crate::issuer::key_policy::KeyPolicy;
@@ -21,7 +22,7 @@ use crate::issuer::renewal_info::RenewalInfo;
 use crate::issuer::retire::Retirer;
 use crate::issuer::revoke::Revoker;
 use crate::issuer::store::{FencedStore, attempts_of, wish_of};
-use crate::schedule::attempts::Attempts;
+use crate::schedule::attempts::{Attempts, Cause};
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::{Choice, Held, Scope};
 use crate::schedule::ledger::Purpose;
@@ -59,7 +60,10 @@ impl<V: Vault> Reconciler<V> {
     pub(crate) async fn work(&self, name: &str) -> Outcome {
         let result = match self.reconcile(name).await {
             // Learning of a failure needs the store too.
-            Err(error) => self.fail(name, None, &error).await,
+            Err(error) => {
+                let request = self.store.requested_at(name).await.unwrap_or_default();
+                self.fail(name, None, &error, request).await
+            }
             Ok(outcome) => Ok(outcome),
         };
         result.unwrap_or(Outcome::ClaimLost)
@@ -67,7 +71,7 @@ impl<V: Vault> Reconciler<V> {
 
     async fn reconcile(&self, name: &str) -> Result<Outcome, IssueError> {
         self.retirer.unmark(name).await?;
-        let attempts = self.store.attempts(name).await?;
+        let attempts = self.attempts_under_own_settings(name).await?;
         let certificate = self.store.certificate(name).await?;
         let wish = self.store.read(wish_of(name), Wish::decode).await?;
         let facts = certificate.as_ref().map(Certificate::facts);
@@ -116,13 +120,34 @@ impl<V: Vault> Reconciler<V> {
         let issued = tokio::time::timeout(timeout, issuing).await;
         let new = match issued.unwrap_or(Err(IssueError::TooSlow { timeout })) {
             Ok(new) => new.facts(),
-            Err(error) => return self.finish_as_failed(name, ca, error).await,
+            Err(error) => return self.finish_as_failed(name, ca, error, asked.map(|wish| wish.at)).await,
         };
         if let Some((config, _)) = ca {
             self.ledgers.note_success(config).await?;
         }
 
         self.finish_as_issued(name, new, BeforeOrder { now, urgency, facts, attempts, wish }).await
+    }
+
+    /// Reads the failures of `name`, and ends their backoff if this node's settings have not been tried yet.
+    async fn attempts_under_own_settings(&self, name: &str) -> Result<Option<Attempts>, IssueError> {
+        let Some(mut attempts) = self.store.attempts(name).await? else { return Ok(None) };
+        let Authority::Acme(cas) = self.authority.for_name(name) else { return Ok(Some(attempts)) };
+        if !attempts.adopt_settings(Fingerprint::of(&self.authority), self.store.now()) {
+            return Ok(Some(attempts));
+        }
+        tracing::info!(name, "the ACME or DNS settings have changed; ending the backoff");
+
+        // A TXT record that never appeared may have gone to the wrong account, so the next attempt writes it again.
+        if attempts.cause == Some(Cause::Timeout)
+            && let Some(mut order) = self.store.order(name).await?
+            && !order.records_visible
+        {
+            self.runner.dns01.withdraw(cas.first(), name, &mut order).await?;
+        }
+
+        self.store.save(&attempts_of(name), attempts.encode()).await?;
+        Ok(Some(attempts))
     }
 
     /// An order waits while its DNS challenge is suspended, or while a customer's name is no longer confirmed.
@@ -150,6 +175,7 @@ impl<V: Vault> Reconciler<V> {
         name: &str,
         ca: Option<(&AcmeConfig, Purpose)>,
         error: IssueError,
+        request: Option<Timestamp>,
     ) -> Result<Outcome, IssueError> {
         if let Some((config, purpose)) = ca {
             self.ledgers.refund_order(config, name, purpose, &error).await?;
@@ -157,7 +183,7 @@ impl<V: Vault> Reconciler<V> {
         if let IssueError::Suspended(held) = error {
             return Ok(Outcome::Held(held));
         }
-        Ok(self.fail(name, ca.map(|(config, _)| config), &error).await?)
+        Ok(self.fail(name, ca.map(|(config, _)| config), &error, request).await?)
     }
 
     /// Ends a job whose order has returned a certificate, which may be one that was imported meanwhile.
@@ -237,11 +263,17 @@ impl<V: Vault> Reconciler<V> {
     }
 
     /// Remembers a failure, at a CA if it was one's, and says when to try again.
-    async fn fail(&self, name: &str, ca: Option<&AcmeConfig>, error: &IssueError) -> Result<Outcome, ClaimLost> {
+    async fn fail(
+        &self,
+        name: &str,
+        ca: Option<&AcmeConfig>,
+        error: &IssueError,
+        request: Option<Timestamp>,
+    ) -> Result<Outcome, ClaimLost> {
         if error.is_claim_lost() {
             return Err(ClaimLost);
         }
-        let attempts = self.failures.record(name, ca, error).await?;
+        let attempts = self.failures.record(name, ca, error, request).await?;
         self.prober.start(name);
         let (failures, next_at) = (attempts.failures, attempts.next_at);
         tracing::warn!(name, error = attempts.last_error, failures, %next_at, "no certificate yet");

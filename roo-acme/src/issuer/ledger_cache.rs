@@ -10,10 +10,11 @@ use crate::cert::Facts;
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::ca_list::Cas;
 use crate::config::customers::Customers;
+use crate::config::fingerprint::Fingerprint;
 use crate::error::with_sources;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::store::FencedStore;
-use crate::schedule::attempts::Attempts;
+use crate::schedule::attempts::{Attempts, one_line};
 use crate::schedule::ca_selection::{Choice, Scope, Seeker, choose};
 use crate::schedule::ledger::{Ledger, Ledgers, Purpose};
 use crate::schedule::txt_usage::TxtUsage;
@@ -67,6 +68,9 @@ impl<V: Vault> LedgerCache<V> {
                 Err(error) => return Err(error),
             };
             ledger.correct(&config.limits, self.store.now());
+            if ledger.paused_for.is_some_and(|settings| settings != Fingerprint::of(&self.authority)) {
+                ledger.paused_until = Timestamp::UNIX_EPOCH;
+            }
             self.lock().insert(config.directory.clone(), ledger);
         }
         Ok(())
@@ -163,9 +167,30 @@ impl<V: Vault> LedgerCache<V> {
         config: &AcmeConfig,
         now: Timestamp,
         latest: Timestamp,
+        is_asked_by_ca: bool,
     ) -> Result<(), ClaimLost> {
-        self.lock().entry(config.directory.clone()).or_default().failed(now, latest, fastrand::f64());
+        {
+            let mut ledgers = self.lock();
+            let ledger = ledgers.entry(config.directory.clone()).or_default();
+            if is_asked_by_ca {
+                ledger.paused_for = None;
+            } else if ledger.paused_until <= now {
+                ledger.paused_for = Some(Fingerprint::of(&self.authority));
+            }
+            ledger.failed(now, latest, fastrand::f64());
+        }
         self.write_ledger(config).await
+    }
+
+    /// Records the result of a registration with EAB credentials.
+    pub(crate) async fn note_registration(&self, config: &AcmeConfig, error: Option<&str>) -> Result<(), ClaimLost> {
+        let error = error.map(one_line);
+        let before = {
+            let mut ledgers = self.lock();
+            let ledger = ledgers.entry(config.directory.clone()).or_default();
+            std::mem::replace(&mut ledger.registration_error, error.clone())
+        };
+        if before == error { Ok(()) } else { self.write_ledger(config).await }
     }
 
     /// Records that the CA has refused `name` for a rate limit which applies to the names in `scope` until then.

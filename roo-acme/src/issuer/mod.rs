@@ -4,10 +4,12 @@
 //! node decides by itself whether something is due; the claim lets one of them do it.
 
 pub(crate) mod account;
+pub(crate) mod ca_check;
 pub(crate) mod components;
 pub(crate) mod debounce;
 pub(crate) mod dns_watch;
 pub(crate) mod error;
+mod error_kind;
 pub(crate) mod failures;
 pub(crate) mod job;
 pub(crate) mod key_policy;
@@ -186,7 +188,8 @@ impl<V: Vault> Issuer<V> {
             }
             if notes.eab.is_due() && registration.is_empty() && claimed_at.elapsed() < TURN {
                 let (accounts, authority) = (components.accounts.clone(), self.authority.clone());
-                registration.spawn(async move { accounts.register_with_eab(&authority).await });
+                let ledgers = components.ledgers.clone();
+                registration.spawn(async move { accounts.register_with_eab(&authority, &ledgers).await });
             }
             if notes.memory.is_watch_due() && watch.is_empty() && claimed_at.elapsed() < TURN {
                 watch.spawn(components.dns_watch.clone().round(notes.memory.start_watch()));

@@ -10,7 +10,7 @@ use crate::cert::{Certificate, Managed};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::Challenge;
 use crate::config::clock::Clock;
-use crate::error::with_sources;
+use crate::error::{OrderErrorKind, with_sources};
 use crate::issuer::error::IssueError;
 use crate::schedule::attempts::{Attempts, one_line};
 use crate::schedule::challenge_history::ChallengeHistory;
@@ -61,15 +61,25 @@ impl<V: Vault> FencedStore<V> {
         Ok(stored.map(|attempts| attempts.corrected(self.clock.now())))
     }
 
+    /// The [`Wish::at`] of the pending request for `name`.
+    pub(crate) async fn requested_at(&self, name: &str) -> Result<Option<Timestamp>, IssueError> {
+        Ok(self.read(wish_of(name), Wish::decode).await?.map(|wish| wish.at))
+    }
+
     pub(crate) async fn history(&self, name: &str) -> Result<ChallengeHistory, VaultError> {
         let stored = self.vault.load(&Item::Spent { name: name.to_owned() }).await?;
         Ok(stored.and_then(|bytes| ChallengeHistory::decode(&bytes).ok()).unwrap_or_default())
     }
 
     /// Adds the result of a challenge to the name's history.
-    pub(crate) async fn note_result(&self, name: &str, kind: Challenge, error: Option<&str>) -> Result<(), VaultError> {
+    pub(crate) async fn note_result(
+        &self,
+        name: &str,
+        kind: Challenge,
+        error: Option<(OrderErrorKind, &str)>,
+    ) -> Result<(), VaultError> {
         let mut history = self.history(name).await?;
-        history.note(kind, error.map(one_line), self.clock.now());
+        history.note(kind, error.map(|(kind, text)| (kind, one_line(text))), self.clock.now());
         self.save(&Item::Spent { name: name.to_owned() }, history.encode()).await
     }
 

@@ -8,10 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::challenge::Challenge;
 use crate::config::rate_limits::{Limit, later};
+use crate::error::OrderErrorKind;
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::TRIES;
 use crate::schedule::dns_switch::DnsState;
 use crate::schedule::request::Wish;
+use crate::schedule::request_result::RequestResult;
+use crate::schedule::settings_change::TriedSettings;
 use crate::storage::record::{self, RecordError};
 use crate::storage::timestamp;
 
@@ -61,6 +64,20 @@ pub struct Attempts {
     /// How many challenge types the pending request has yet to try.
     #[serde(default)]
     pub(crate) untried: u8,
+    /// The challenge type and the kind of each error in `last_error`. The error to fix comes first. Empty in older records.
+    #[serde(default)]
+    pub error_kinds: Vec<(Option<Challenge>, OrderErrorKind)>,
+    /// While the DNS provider fails, an attempt before this time does not continue with another challenge type.
+    #[serde(with = "timestamp", default)]
+    pub(crate) other_types_at: Timestamp,
+    /// How often the CA has not found a TXT record.
+    #[serde(default)]
+    pub(crate) txt_misses: u8,
+    #[serde(default)]
+    pub(crate) settings: TriedSettings,
+    /// The failures of the request in `wish`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) request: Option<Box<RequestResult>>,
 }
 
 /// For records without the field. If that is wrong, it costs one early attempt at the internal CA.
@@ -159,6 +176,7 @@ impl Attempts {
         let latest = |wait| later(now, Duration::from_secs(wait));
         self.last_at = self.last_at.min(now);
         self.next_at = self.next_at.min(latest(self.wait));
+        self.other_types_at = self.other_types_at.min(later(now, Backoff::REFUSED.longest()));
         for at in self.cas.values_mut() {
             at.next_at = at.next_at.min(latest(at.wait));
         }
@@ -230,6 +248,11 @@ impl Attempts {
             at_acme: false,
             validations_until,
             untried: 0,
+            error_kinds: Vec::new(),
+            other_types_at: earlier.map(|attempts| attempts.other_types_at).unwrap_or_default(),
+            txt_misses: earlier.map_or(0, |attempts| attempts.txt_misses),
+            settings: earlier.map(|attempts| attempts.settings.clone()).unwrap_or_default(),
+            request: None,
         }
     }
 

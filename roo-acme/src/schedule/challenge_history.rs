@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::config::challenge::Challenge;
+use crate::error::OrderErrorKind;
 use crate::storage::record::{self, RecordError};
 use crate::storage::timestamp;
 
@@ -30,6 +31,8 @@ pub struct ChallengeResult {
     pub at: Timestamp,
     /// One line that names the type; `None` if it worked.
     pub error: Option<String>,
+    #[serde(default)]
+    pub(crate) error_kind: OrderErrorKind,
 }
 
 /// Earlier releases read the record as a map of objects by CA, and ignore this entry.
@@ -49,20 +52,51 @@ impl ChallengeHistory {
         record::decode(bytes).map(|stored: Stored| stored.challenges)
     }
 
-    pub(crate) fn note(&mut self, challenge: Challenge, error: Option<String>, at: Timestamp) {
+    pub(crate) fn note(&mut self, challenge: Challenge, error: Option<(OrderErrorKind, String)>, at: Timestamp) {
+        let (kind, error) = error.unzip();
         match error {
             None => (self.worked, self.failing) = (Some(challenge), Vec::new()),
             Some(_) if self.failing.contains(&challenge) => {}
             Some(_) => self.failing.push(challenge),
         }
         self.results.retain(|result| result.challenge != challenge);
-        self.results.push(ChallengeResult { challenge, at, error });
+        self.results.push(ChallengeResult { challenge, at, error, error_kind: kind.unwrap_or_default() });
     }
 
-    /// The error of each type that has failed since the last successful validation, in the default order of types.
-    pub(crate) fn errors(&self) -> impl Iterator<Item = &str> {
-        let failing = Challenge::ALL.into_iter().filter(|challenge| self.failing.contains(challenge));
-        failing.filter_map(|challenge| self.results.iter().find(|it| it.challenge == challenge)?.error.as_deref())
+    /// Whether `challenge` has failed since the last successful validation.
+    pub(crate) fn has_failed(&self, challenge: Challenge) -> bool {
+        self.failing.contains(&challenge)
+    }
+
+    /// The result of each type that has failed since the last successful validation. The error to fix comes first.
+    pub(crate) fn failures(&self) -> Vec<&ChallengeResult> {
+        let mut failures: Vec<_> = self.results.iter().filter(|result| self.has_failed(result.challenge)).collect();
+        failures.sort_by_key(|result| self.rank(result));
+        failures
+    }
+
+    fn rank(&self, result: &ChallengeResult) -> u8 {
+        match (result.challenge, result.error_kind) {
+            // A CAA record blocks every type.
+            (_, OrderErrorKind::Caa) => 0,
+            (challenge, _) if self.worked == Some(challenge) => 1,
+            // With a DNS provider, closed ports are often intended.
+            (Challenge::Dns01, kind) if kind != OrderErrorKind::DnsZone => 2,
+            (Challenge::Http01, OrderErrorKind::WrongResponse) => 3,
+            (Challenge::Dns01, _) => 4,
+            (Challenge::Http01, _) => 5,
+            (Challenge::TlsAlpn01, _) => 6,
+        }
+    }
+
+    /// The error of the last dns-01 attempt, if that attempt could not write its TXT record and no type has worked since.
+    pub(crate) fn provider_error(&self) -> Option<&str> {
+        self.failures().into_iter().find(|result| result.error_kind.is_failed_write())?.error.as_deref()
+    }
+
+    /// The first of `kinds` that was never tried, or else the type whose last attempt is the oldest.
+    pub(crate) fn least_recent(&self, kinds: &[Challenge]) -> Option<Challenge> {
+        kinds.iter().copied().min_by_key(|kind| self.results.iter().position(|result| result.challenge == *kind))
     }
 }
 
@@ -95,13 +129,14 @@ mod tests {
     fn a_success_outlasts_failures_and_ends_the_errors_before_it() {
         let mut history = ChallengeHistory::default();
         let mut note = |challenge, error: Option<&str>| {
-            history.note(challenge, error.map(str::to_owned), Timestamp::UNIX_EPOCH);
-            (history.errors().collect::<Vec<_>>().join(" "), history.worked)
+            history.note(challenge, error.map(|text| (OrderErrorKind::Other, text.to_owned())), Timestamp::UNIX_EPOCH);
+            let errors: Vec<_> = history.failures().iter().filter_map(|result| result.error.clone()).collect();
+            (errors.join(" "), history.worked)
         };
         note(Challenge::TlsAlpn01, Some("a"));
         assert_eq!(note(Challenge::Http01, Some("b")), ("b a".to_owned(), None));
         assert_eq!(note(Challenge::Dns01, None), (String::new(), Some(Challenge::Dns01)));
         assert_eq!(note(Challenge::Http01, Some("c")), ("c".to_owned(), Some(Challenge::Dns01)));
-        assert_eq!(note(Challenge::Dns01, Some("d")), ("c d".to_owned(), Some(Challenge::Dns01)));
+        assert_eq!(note(Challenge::Dns01, Some("d")), ("d c".to_owned(), Some(Challenge::Dns01)));
     }
 }

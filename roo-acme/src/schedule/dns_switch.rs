@@ -43,6 +43,11 @@ impl Attempts {
         Some(format!("the name to reach this cluster: {problem}"))
     }
 
+    /// The name's addresses at the last check after a failed validation. Empty if the probe is off.
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        self.dns.iter().flat_map(|dns| &dns.addresses).copied().collect()
+    }
+
     /// Whether a DNS switch would end the backoff.
     pub(crate) fn is_watched(&self) -> bool {
         self.cause == Some(Cause::Validation) && self.dns.as_ref().is_some_and(|dns| dns.confirmed < EARLY_ATTEMPTS_MAX)
@@ -60,11 +65,13 @@ impl Attempts {
                 dns.confirmed += 1;
                 // The CA may have cached the old address, so the backoff starts over.
                 (self.next_at, self.challenge, self.refusals) = (soon, None, 0);
+                self.other_types_at = soon;
             }
             // Without hairpin NAT only the CA can tell. The attempt replaces the scheduled one.
             Reachability::Unknown(_) if has_moved && dns.unconfirmed < EARLY_ATTEMPTS_MAX => {
                 dns.unconfirmed += 1;
                 (self.next_at, self.challenge) = (soon, None);
+                self.other_types_at = soon;
             }
             _ => {}
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::config::fingerprint::Fingerprint;
 use crate::config::rate_limits::{Limit, Limits, later, registered_domain};
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::Scope;
@@ -54,6 +55,12 @@ pub struct Ledger {
     /// Kept in the ledger of the first CA, for all CAs.
     #[serde(default, skip_serializing_if = "TxtUsage::is_empty")]
     pub(crate) txt: TxtUsage,
+    /// The pause applies only to nodes with these settings, which may be its cause. `None` if the CA has asked for the pause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) paused_for: Option<Fingerprint>,
+    /// Why the last registration with EAB credentials has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) registration_error: Option<String>,
 }
 
 /// What an order is in the eyes of a CA that limits orders
@@ -130,6 +137,7 @@ impl Ledger {
     pub(crate) fn answered(&mut self) -> bool {
         let news = self.failures > 0;
         self.failures = 0;
+        self.paused_for = None;
         self.paused_until = Timestamp::UNIX_EPOCH;
         news
     }

@@ -48,6 +48,11 @@ fn attempts(next_at: i64) -> Attempts {
         at_acme: false,
         validations_until: Timestamp::UNIX_EPOCH,
         untried: 0,
+        error_kinds: Vec::new(),
+        other_types_at: Timestamp::UNIX_EPOCH,
+        txt_misses: 0,
+        settings: Default::default(),
+        request: None,
     }
 }
 

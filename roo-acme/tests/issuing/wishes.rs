@@ -40,21 +40,6 @@ async fn a_young_certificate_is_renewed_when_asked_for_on_whichever_node_issues(
 }
 
 #[tokio::test]
-async fn a_wish_ends_the_back_off() {
-    let (cluster, site) = (Cluster::new(), Site::new());
-    let node = Node::start(&cluster, site.authority());
-    cluster.want(&["shop.example"]);
-    // Nobody listens at the CA's address, and it is tried less and less often.
-    eventually("failures", async || cluster.attempts("shop.example").filter(|attempts| attempts.failures > 1)).await;
-    let answers = Answers::start(&cluster).await;
-    let _pebble = site.start(answers.port, 0).await;
-    cluster.wish("shop.example", now());
-    eventually("a certificate", async || cluster.certificate("shop.example")).await;
-    eventually("the wish is gone", async || cluster.wishes.borrow().is_empty().then_some(())).await;
-    node.stop().await;
-}
-
-#[tokio::test]
 async fn a_revoked_certificate_is_replaced_and_the_ca_knows() {
     let (cluster, site) = (Cluster::new(), Site::new());
     let answers = Answers::start(&cluster).await;

@@ -267,7 +267,8 @@ fn the_propagation_timeout_depends_on_the_provider() {
     for (provider, wait) in [("dreamhost", "60m"), ("ionos", "20m"), ("vultr", "2m"), ("hook:/hook", "1m")] {
         let keys = ["DREAMHOST_API_KEY", "IONOS_API_KEY", "VULTR_API_KEY"].map(|name| (name, "key"));
         let with = |flag| resolve(&[("acme-dns", provider), flag], &keys, &[]).expect("valid").authority;
-        let default = with(("acme-dns-delay", "0"));
+        let default = with(("acme-dns", provider));
+        assert_ne!(default, with(("acme-dns-delay", "0")));
         assert_eq!(default, with(("acme-dns-wait", wait)), "{provider}");
         assert_ne!(default, with(("acme-dns-wait", "2h")));
         assert_ne!(default, with(("acme-dns-delay", "5m")));

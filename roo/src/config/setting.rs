@@ -359,8 +359,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .list().if_unset("those of its zone"),
     DNS_CHALLENGE.setting("acme-dns-wait", "TIME", "Propagation timeout, at most 2h; 0 skips the check")
         .if_unset("1m to 60m, by provider").see("dns-providers.md#propagation-timeouts"),
-    DNS_CHALLENGE.setting("acme-dns-delay", "TIME", "Fixed delay before the propagation check, at most 2h; for nodes that reach no name server")
-        .default("0s"),
+    DNS_CHALLENGE.setting("acme-dns-delay", "TIME", "Fixed delay before the propagation check, at most 2h; replaces the automatic delay")
+        .if_unset("automatic, up to 3m"),
 
     DOCKER.setting("swarm", "BOOL", "Create routes from the labels of Docker services and containers")
         .switch().original(&["Swarm"]).also(&["docker-swarm"]).if_unset("false, or true in legacy Roo's stack file").see("../how-to/migrate-from-legacy-roo.md#change-only-the-image"),

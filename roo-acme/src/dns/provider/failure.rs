@@ -4,33 +4,43 @@ use std::ops::Range;
 
 use dns_update::Error;
 
+use crate::error::OrderErrorKind::{self, DnsCredentials, DnsProvider, DnsZone};
+
 /// Any part of a credential with this many bytes is removed: a response may be cut off, or quote it with escapes.
 const PART_BYTES: usize = 8;
 
-/// What has happened, and what to do.
-pub(super) fn describe(error: &Error, credentials: &[String]) -> String {
+/// The kind of the error, and a message with what has happened and what to do.
+pub(super) fn describe(error: &Error, credentials: &[String]) -> (OrderErrorKind, String) {
     let text = match error {
         Error::Api(text) | Error::Response(text) => text.clone(),
         other => other.to_string(),
     };
-    format!("{}; {}", redact(&text, credentials), advice(error, &text))
+    let (kind, advice) = advice(error, &text);
+    (kind, format!("{}; {advice}", redact(&text, credentials)))
 }
 
 /// The library reports most statuses only in its text. Route 53's texts begin with a code.
-fn advice(error: &Error, text: &str) -> &'static str {
+fn advice(error: &Error, text: &str) -> (OrderErrorKind, &'static str) {
     let status = text.split_once("HTTP ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
     match (error, status, text.split(':').next().unwrap_or_default()) {
         (_, Some(409 | 423), _) | (_, _, "PriorRequestNotComplete") => {
-            "another change to the zone is in the way, and Roo will try again"
+            (DnsProvider, "another change to the zone is in the way, and Roo will try again")
         }
-        (_, Some(429), _) | (_, _, "Throttling") => "the provider's rate limit is reached, and Roo will try again",
+        (_, Some(429), _) | (_, _, "Throttling") => {
+            (DnsProvider, "the provider's rate limit is reached, and Roo will try again")
+        }
         (_, Some(408 | 500..), _) | (_, _, "ServiceUnavailable" | "InternalFailure") => {
-            "the provider's API is failing, and Roo will try again"
+            (DnsProvider, "the provider's API is failing, and Roo will try again")
         }
-        _ if text.contains("error sending request") => "check that this node can reach the API, and HTTPS_PROXY",
-        (Error::NotFound, ..) | (_, Some(404), _) => "check that the account has this zone",
-        (Error::Response(_) | Error::Serialize(_) | Error::Parse(_), None, _) => "Roo will try again",
-        _ => "check that the credentials are valid and may edit this zone",
+        _ if text.contains("error sending request") => {
+            (DnsProvider, "check that this node can reach the API, and HTTPS_PROXY")
+        }
+        (Error::NotFound, ..) | (_, Some(404), _) => (DnsZone, "check that the account has this zone"),
+        (_, None, _) if text.contains("zone found for") || text.contains("zone not found") => {
+            (DnsZone, "check that the account has this zone, and that the credentials may edit it")
+        }
+        (Error::Response(_) | Error::Serialize(_) | Error::Parse(_), None, _) => (DnsProvider, "Roo will try again"),
+        _ => (DnsCredentials, "check that the credentials are valid and may edit this zone"),
     }
 }
 

@@ -99,6 +99,19 @@ impl DnsProvider {
         Ok(Self(Arc::new(Inner { row, values, client, write_lock: Mutex::default() })))
     }
 
+    pub(super) fn name(&self) -> &'static str {
+        self.0.row.name
+    }
+
+    pub(super) fn is_hosted(&self) -> bool {
+        !matches!(self.0.client, Client::PowerDns(..))
+    }
+
+    /// The values of the provider's variables, including credentials.
+    pub(crate) fn variables(&self) -> Vec<Option<String>> {
+        (0..self.0.row.variables.len()).map(|index| self.0.values.get(index)).collect()
+    }
+
     pub(super) fn propagation_timeout(&self) -> Duration {
         let slow = SLOW_PROVIDERS.iter().find(|(_, names)| names.contains(&self.0.row.name));
         Duration::from_mins(slow.map_or(2, |(minutes, _)| *minutes))
@@ -132,7 +145,11 @@ impl DnsProvider {
         change: Change,
     ) -> Result<(), DnsError> {
         let Inner { row, values, client, write_lock } = &*self.0;
-        let zone = Lookup::new(config.resolver)?.zone(&record.name).await?;
+        let zone = match Lookup::new(config.resolver)?.zone(&record.name).await {
+            // The API of a dynamic DNS service takes no zone.
+            Err(_) if !self.hosts_zones() => record.name.clone(),
+            found => found?,
+        };
         let write_lock = write_lock.lock().await;
         let ttl = ttl.unwrap_or(if record.address().is_some() { self.address_ttl() } else { row.ttl });
 
@@ -219,11 +236,8 @@ impl DnsProvider {
     }
 
     fn error(&self, zone: String, error: &dns_update::Error) -> DnsError {
-        DnsError::Provider {
-            provider: self.0.row.name,
-            zone,
-            reason: failure::describe(error, &self.0.values.credentials),
-        }
+        let (kind, reason) = failure::describe(error, &self.0.values.credentials);
+        DnsError::Provider { provider: self.name(), zone, reason, kind }
     }
 }
 

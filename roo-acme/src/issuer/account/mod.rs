@@ -22,6 +22,7 @@ use crate::config::settings::Settings;
 use crate::error::with_sources;
 use crate::issuer::account::registration::cas_with_eab;
 use crate::issuer::error::IssueError;
+use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::store::FencedStore;
 use crate::storage::{Vault, record};
 
@@ -155,13 +156,13 @@ impl<V: Vault> Accounts<V> {
             && let Fault::Unwilling { reason } = fault
             && let Ok(Some(StoredAccount { url, replaces: Some(old), .. })) = self.store.stored_account(config).await
         {
-            reason.push_str(&format!(" (if a CAA record pins the former account {old}, set accounturi={url})"));
+            *reason = reason.with_hint(&format!("if a CAA record pins the former account {old}, set accounturi={url}"));
         }
 
         let reason = match &error {
             IssueError::Acme(fault) | IssueError::Unproven { fault, .. } => match fault {
                 Fault::AccountGone { reason } => reason.clone(),
-                Fault::Refused { reason } if session.is_deactivated().await => reason.clone(),
+                Fault::Refused { reason } if session.is_deactivated().await => reason.text.clone(),
                 _ => return error,
             },
             _ => return error,
@@ -191,15 +192,18 @@ impl<V: Vault> Accounts<V> {
 
     /// Registers the missing accounts at CAs with EAB credentials, which expire if they stay unused. Returns whether all
     /// of them exist.
-    pub(crate) async fn register_with_eab(&self, authority: &Authority) -> bool {
+    pub(crate) async fn register_with_eab(&self, authority: &Authority, ledgers: &LedgerCache<V>) -> bool {
         let mut all_exist = true;
         for config in cas_with_eab(authority) {
             let registered = match self.store.stored_account(config).await {
                 Ok(None) => self.session(config).await.map(drop),
                 stored => stored.map(drop),
             };
-            if let Err(error) = registered {
-                let error = with_sources(&error);
+            let error = registered.err().map(|error| with_sources(&error));
+            if ledgers.note_registration(config, error.as_deref()).await.is_err() {
+                return false;
+            }
+            if let Some(error) = error {
                 tracing::warn!(directory = config.directory, error, "cannot register the ACME account; will retry");
                 all_exist = false;
             }

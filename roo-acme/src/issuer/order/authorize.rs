@@ -18,7 +18,8 @@ use crate::error::with_sources;
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::stored::ActiveOrder;
-use crate::issuer::store::FencedStore;
+use crate::issuer::store::{FencedStore, wish_of};
+use crate::schedule::request::Wish;
 use crate::storage::{Answer, Vault};
 
 /// Completes the authorizations of an order.
@@ -44,10 +45,13 @@ impl<V: Vault> Authorizer<V> {
         let others: Vec<Challenge> = work.kinds.iter().copied().filter(|kind| *kind != Challenge::Dns01).collect();
         if let Err(error @ IssueError::Dns(_)) = &result
             && work.stored.written_at.is_none()
+            && self.allows_other_types(name).await?
             && work.order.offered(&others).await.is_ok()
         {
             tracing::info!(name, %error, "cannot write the TXT record; using another challenge type");
-            self.store.note_result(name, Challenge::Dns01, Some(&error.to_string())).await?;
+            self.store
+                .note_result(name, Challenge::Dns01, Some((error.kind(Some(config)), &error.to_string())))
+                .await?;
             self.dns01.abandon(config, name, &mut work.stored).await;
             work.kinds = others;
             result = self.solve(config, name, work, &mut answers).await;
@@ -68,6 +72,12 @@ impl<V: Vault> Authorizer<V> {
             }
         }
         result
+    }
+
+    async fn allows_other_types(&self, name: &str) -> Result<bool, IssueError> {
+        let Some(attempts) = self.store.attempts(name).await? else { return Ok(true) };
+        let wish = self.store.read(wish_of(name), Wish::decode).await?;
+        Ok(attempts.allows_other_types(wish.as_ref(), self.store.now()))
     }
 
     /// Solves the first challenge that the CA offers, and adds the responses that it publishes to `answers`.

@@ -13,6 +13,7 @@ use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::dns_wait::{propagation_time, turn_of};
 use crate::issuer::order::stored::{ActiveOrder, StoredOrder};
 use crate::issuer::store::FencedStore;
+use crate::schedule::dns_retry::AUTOMATIC_DELAY_MAX;
 use crate::storage::{Item, Vault, record};
 
 /// Publishes and removes the TXT records of dns-01 challenges.
@@ -43,12 +44,12 @@ impl<V: Vault> Dns01Solver<V> {
         let Some(proof) = proofs.iter().find(|proof| proof.awaited) else { return Ok(()) };
         let record = DnsRecord { name: place, value: proof.dns_value.clone() };
         let stored = &mut work.stored;
-        if stored.written().is_some_and(|(written, _)| *written == record) {
+        if stored.written().is_some_and(|(written, _)| *written == record) && !stored.has_other_provider(dns) {
             return Ok(());
         }
 
         let now = self.store.now();
-        let time = propagation_time(config);
+        let time = propagation_time(config).saturating_add(AUTOMATIC_DELAY_MAX);
         if dns.keeps_one_value()
             && let Some(other) = self.ledgers.txt_usage(|usage| usage.take_turn(name, now, time)).await?
         {
@@ -59,6 +60,11 @@ impl<V: Vault> Dns01Solver<V> {
         stored.records.retain(|known| *known != record);
         stored.records.push(record.clone());
         stored.written_at = None;
+        stored.seen_at = None;
+        let destination = dns.writer.destination();
+        if !stored.written_to.contains(&destination) {
+            stored.written_to.push(destination);
+        }
         self.store.save_order(name, stored).await?;
 
         dns.present(name, &record, account.as_ref()).await.map_err(failed)?;

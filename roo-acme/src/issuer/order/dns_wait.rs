@@ -22,6 +22,7 @@ use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::stored::{ActiveOrder, StoredOrder};
 use crate::schedule::ca_selection::{Held, Scope};
+use crate::schedule::dns_retry::automatic_delay;
 use crate::storage::Vault;
 
 const SUSPEND_AFTER: Duration = Duration::from_secs(2);
@@ -44,7 +45,7 @@ impl<V: Vault> Dns01Solver<V> {
         work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         let began = Instant::now();
-        while let Some(what) = self.waits_for(config, name, &work.stored).await? {
+        while let Some(what) = self.waits_for(config, name, &mut work.stored).await? {
             if began.elapsed() > SUSPEND_AFTER {
                 return Err(IssueError::Suspended(self.suspend(name, &mut work.stored, what).await?));
             }
@@ -55,14 +56,14 @@ impl<V: Vault> Dns01Solver<V> {
 
     /// Checks a suspended order without contacting the CA. `None` if there is none, or its wait is over.
     pub(crate) async fn still_suspended(&self, config: &AcmeConfig, name: &str) -> Result<Option<Held>, IssueError> {
-        if config.challenges.dns().is_none() {
-            return Ok(None);
-        }
+        let Some(dns) = config.challenges.dns() else { return Ok(None) };
         let Some(mut stored) = self.store.order(name).await?.filter(|stored| stored.waits_for.is_some()) else {
             return Ok(None);
         };
         // The attempt that follows reports an error.
-        if let Ok(Some(what)) = self.waits_for(config, name, &stored).await {
+        if !stored.has_other_provider(dns)
+            && let Ok(Some(what)) = self.waits_for(config, name, &mut stored).await
+        {
             return self.suspend(name, &mut stored, what).await.map(Some);
         }
         self.store.note_wait(name, &mut stored, None).await?;
@@ -83,12 +84,13 @@ impl<V: Vault> Dns01Solver<V> {
         &self,
         config: &AcmeConfig,
         name: &str,
-        stored: &StoredOrder,
+        stored: &mut StoredOrder,
     ) -> Result<Option<String>, IssueError> {
         let Some((record, written_at)) = stored.written() else {
             let other = self.ledgers.txt_usage(|usage| usage.other_turn(name, self.store.now())).await?;
             return Ok(other.as_deref().map(turn_of));
         };
+        let record = &record.clone();
         let progress = self.progress(config, record, written_at).await;
         let mut set = match progress.map_err(IssueError::Dns)? {
             Progress::Visible(set) => set,
@@ -106,8 +108,31 @@ impl<V: Vault> Dns01Solver<V> {
                 None => {}
             }
         }
+        if let Some(end) = self.end_of_automatic_delay(config, name, stored).await? {
+            return Ok(Some(format!(
+                "the TXT record at {} to reach all locations of the DNS provider, until {end:.0}",
+                record.name
+            )));
+        }
         let is_fresh = self.ledgers.txt_usage(|usage| usage.try_validate(name, record, set, self.store.now())).await?;
         Ok((!is_fresh).then(|| format!("the previous TXT record at {} to expire from the CA's cache", record.name)))
+    }
+
+    /// Starts the automatic delay for a record that has become visible. `None` once the delay is over.
+    async fn end_of_automatic_delay(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        stored: &mut StoredOrder,
+    ) -> Result<Option<Timestamp>, IssueError> {
+        let txt_misses = self.store.attempts(name).await?.map_or(0, |attempts| attempts.txt_misses);
+        let delay = automatic_delay(&config.challenges, txt_misses);
+
+        if stored.seen_at.is_none() && !delay.is_zero() {
+            stored.seen_at = Some(self.store.now());
+            self.store.save_order(name, stored).await?;
+        }
+        Ok(stored.seen_at.filter(|seen_at| self.elapsed(*seen_at) < delay).map(|seen_at| later(seen_at, delay)))
     }
 
     /// The dns-01 order of the wildcard of `name`, or the reverse, if both values can be written before either is validated.
@@ -128,7 +153,9 @@ impl<V: Vault> Dns01Solver<V> {
         written_at: Timestamp,
     ) -> Result<Progress, DnsError> {
         let dns = config.challenges.dns().ok_or(DnsError::NotConfigured)?;
-        let (waited, delay, name) = (self.elapsed(written_at), config.challenges.dns_delay, record.name.clone());
+        let waited = self.elapsed(written_at);
+        let delay = config.challenges.dns_delay.unwrap_or_default();
+        let name = record.name.clone();
         let waits = |to: &str, time: Duration| {
             let end = later(written_at, time);
             Progress::WaitsFor(format!("the TXT record at {} to {to} until {end:.0}", record.name))
@@ -157,7 +184,8 @@ impl<V: Vault> Dns01Solver<V> {
 
 /// The fixed delay and the propagation timeout together.
 pub(super) fn propagation_time(config: &AcmeConfig) -> Duration {
-    config.challenges.dns().map_or(Duration::ZERO, |dns| dns.wait.saturating_add(config.challenges.dns_delay))
+    let delay = config.challenges.dns_delay.unwrap_or_default();
+    config.challenges.dns().map_or(Duration::ZERO, |dns| dns.wait.saturating_add(delay))
 }
 
 pub(super) fn turn_of(other: &str) -> String {

@@ -22,8 +22,6 @@ pub(crate) mod stored;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
-
 use crate::acme::{Fault, Order, Session, Stage};
 use crate::cert::keys::{self, KeyKind};
 use crate::cert::{Certificate, CertificateError};
@@ -38,9 +36,8 @@ use crate::issuer::order::challenge_choice::ChallengeChoice;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
 use crate::issuer::order::stored::{ActiveOrder, ORDER_AGE_MAX, StoredOrder, order_of};
-use crate::issuer::store::{FencedStore, wish_of};
+use crate::issuer::store::FencedStore;
 use crate::schedule::attempts::Cause;
-use crate::schedule::request::Wish;
 use crate::storage::Vault;
 
 /// An order that keeps timing out is replaced after this time, not counting DNS propagation.
@@ -170,7 +167,7 @@ impl<V: Vault> OrderRunner<V> {
                 stored.url = None;
                 stored.records = Vec::new();
                 stored.created_at = self.store.now();
-                stored.requested_at = self.requested_at(name).await?;
+                stored.requested_at = self.store.requested_at(name).await?;
                 order = Some(self.placer.place(session, config, name, former, &mut stored).await?);
             }
 
@@ -197,11 +194,7 @@ impl<V: Vault> OrderRunner<V> {
         }
         let propagation = stored.written_at.map_or(Duration::ZERO, |_| dns_wait::propagation_time(config));
         let is_old = later(since, STUCK_AFTER.saturating_add(propagation)) < self.store.now();
-        Ok(is_old || self.requested_at(name).await?.is_some_and(|at| Some(at) != stored.requested_at))
-    }
-
-    async fn requested_at(&self, name: &str) -> Result<Option<Timestamp>, IssueError> {
-        Ok(self.store.read(wish_of(name), Wish::decode).await?.map(|wish| wish.at))
+        Ok(is_old || self.store.requested_at(name).await?.is_some_and(|at| Some(at) != stored.requested_at))
     }
 
     /// The CA's view of a stored order, if it can still be completed.
@@ -235,7 +228,8 @@ impl<V: Vault> OrderRunner<V> {
                 (fault, false) => IssueError::Invalid(fault),
             };
             tracing::info!(name, url, %refusal, "the stored order has failed");
-            self.failures.record(name, Some(config), &refusal).await?;
+            let request = self.store.requested_at(name).await?;
+            self.failures.record(name, Some(config), &refusal, request).await?;
             return Ok(None);
         }
 
@@ -265,8 +259,10 @@ impl<V: Vault> OrderRunner<V> {
             records: Vec::new(),
             records_visible: false,
             written_at: None,
+            written_to: Vec::new(),
+            seen_at: None,
             waits_for: None,
-            requested_at: self.requested_at(name).await?,
+            requested_at: self.store.requested_at(name).await?,
         };
         let order = self.placer.place(session, config, name, former, &mut stored).await?;
         Ok(ActiveOrder { order, stored, kinds })

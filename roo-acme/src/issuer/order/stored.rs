@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::acme::Order;
 use crate::cert::Certificate;
 use crate::config::challenge::Challenge;
-use crate::dns::DnsRecord;
+use crate::dns::{DnsConfig, DnsRecord};
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;
 use crate::storage::{Item, Vault, VaultError, record, timestamp};
@@ -39,6 +39,12 @@ pub(crate) struct StoredOrder {
     /// When the last of the records was written. It is not written again, so propagation continues across attempts.
     #[serde(with = "timestamp::optional", default, skip_serializing_if = "Option::is_none")]
     pub(crate) written_at: Option<Timestamp>,
+    /// The DNS providers that were asked to write the record. Empty in an order of an older release.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) written_to: Vec<String>,
+    /// When Roo first saw the record. The automatic delay starts then.
+    #[serde(with = "timestamp::optional", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) seen_at: Option<Timestamp>,
     /// Set while the order is suspended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) waits_for: Option<String>,
@@ -64,6 +70,11 @@ impl StoredOrder {
     /// The record that is in the DNS, and since when. An order has one name, so it needs one record.
     pub(crate) fn written(&self) -> Option<(&DnsRecord, Timestamp)> {
         self.records.last().zip(self.written_at)
+    }
+
+    /// Whether the record has not appeared yet, and was only written to other DNS providers than that of `dns`.
+    pub(crate) fn has_other_provider(&self, dns: &DnsConfig) -> bool {
+        self.seen_at.is_none() && !self.written_to.is_empty() && !self.written_to.contains(&dns.writer.destination())
     }
 
     pub(crate) fn challenge(&self) -> Challenge {

@@ -20,23 +20,25 @@ const WILDCARD: &str = "*.shop.example";
 const MINUTE: Duration = Duration::from_mins(1);
 
 /// Logs its calls, and has no zone `other.example`. A removal hangs while the file `hang` exists.
+/// A write fails while the file `down` exists.
 const HOOK: &str = r#"#!/bin/sh
 cd "${0%/*}"
 echo "$ROO_DNS_NAME $3" >> "$1"
 case $2 in *.other.example) echo no such zone; exit 1 ;; esac
+if [ "$1" = present ] && [ -e down ]; then echo the API is down; exit 1; fi
 while [ "$1" = cleanup ] && [ -e hang ]; do sleep 0.5; done
 "#;
 
-struct Setup {
-    world: World,
+pub(super) struct Setup {
+    pub(super) world: World,
     skipped: Arc<Mutex<Duration>>,
-    resolver: NameServer,
-    zone: NameServer,
-    dir: TempDir,
+    pub(super) resolver: NameServer,
+    pub(super) zone: NameServer,
+    pub(super) dir: TempDir,
 }
 
 impl Setup {
-    async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         let (skipped, base) = (Arc::<Mutex<Duration>>::default(), super::clock());
         let offset = skipped.clone();
         let clock = Clock::new(move || base.now() + *offset.lock().unwrap());
@@ -47,11 +49,11 @@ impl Setup {
         Self { world, skipped, resolver: NameServer::start(NoError).await, zone: NameServer::start(NoError).await, dir }
     }
 
-    fn challenges(&self, kind: Challenge, servers: &[&NameServer]) -> Challenges {
+    pub(super) fn challenges(&self, kind: Challenge, servers: &[&NameServer]) -> Challenges {
         Challenges::new([kind]).with_dns(self.dns(servers))
     }
 
-    fn dns(&self, servers: &[&NameServer]) -> DnsConfig {
+    pub(super) fn dns(&self, servers: &[&NameServer]) -> DnsConfig {
         DnsConfig {
             writer: DnsWriter::Hook(DnsHook { program: self.dir.path().join("hook"), timeout: HOUR }),
             resolver: Some(self.resolver.address),
@@ -61,46 +63,46 @@ impl Setup {
         }
     }
 
-    fn start(&mut self, challenges: Challenges, names: &[&str]) {
+    pub(super) fn start(&mut self, challenges: Challenges, names: &[&str]) {
         self.world.challenges = challenges;
         self.world.cluster.want(names);
         self.world.start_node();
     }
 
-    async fn by_dns(names: &[&str]) -> Self {
+    pub(super) async fn by_dns(names: &[&str]) -> Self {
         let mut setup = Self::new().await;
         setup.start(setup.challenges(Challenge::Dns01, &[&setup.zone]), names);
         setup
     }
 
-    async fn restart(&mut self) {
+    pub(super) async fn restart(&mut self) {
         self.world.nodes.pop().unwrap().stop().await;
         self.world.start_node();
     }
 
-    fn skip(&self, time: Duration) {
+    pub(super) fn skip(&self, time: Duration) {
         *self.skipped.lock().unwrap() += time;
         // Wakes the issuer.
         self.world.cluster.want(&[]);
     }
 
     /// The values with which the hook was called for `name`.
-    fn calls(&self, action: &str, name: &str) -> Vec<String> {
+    pub(super) fn calls(&self, action: &str, name: &str) -> Vec<String> {
         let log = std::fs::read_to_string(self.dir.path().join(action)).unwrap_or_default();
         log.lines().filter_map(|line| Some(line.strip_prefix(name)?.trim().to_owned())).collect()
     }
 
-    async fn propagate(&self, name: &str, server: &NameServer) {
+    pub(super) async fn propagate(&self, name: &str, server: &NameServer) {
         let value = eventually("a record", async || self.calls("present", name).pop()).await;
         server.add("", RData::TXT(TXT::try_from(value).unwrap()));
     }
 
-    async fn waits(&self, name: &str, what: &str) {
+    pub(super) async fn waits(&self, name: &str, what: &str) {
         let order = || self.world.cluster.item(&Item::Order { name: name.to_owned() });
         eventually(what, async || order_waits_for(&order()?).filter(|text| text.contains(what))).await;
     }
 
-    async fn issued(&self, name: &str) {
+    pub(super) async fn issued(&self, name: &str) {
         eventually(name, async || self.world.cluster.certificate(name)).await;
     }
 }
@@ -284,7 +286,7 @@ async fn a_new_name_starts_with_dns_01_where_its_zone_has_it() {
     cluster.want(&["www.other.example"]);
     let error = eventually("a failure", async || cluster.attempts("www.other.example")).await.last_error;
     assert!(
-        error.starts_with("http-01: ") && error.contains("; dns-01: ") && error.contains("no such zone"),
+        error.starts_with("dns-01: ") && error.contains("; http-01: ") && error.contains("no such zone"),
         "{error}"
     );
 }

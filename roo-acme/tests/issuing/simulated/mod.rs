@@ -5,6 +5,7 @@
 mod ca;
 mod ca_errors;
 mod challenge_types;
+mod dns_retries;
 mod dns_waits;
 mod fallback;
 mod many;
@@ -13,6 +14,8 @@ mod orders;
 mod profiles;
 mod rate_limits;
 mod registration;
+mod requests;
+mod settings_changes;
 mod stalled;
 mod wishes;
 mod year;

@@ -36,9 +36,12 @@ pub(super) fn read(
     } else {
         challenges
     };
-    let delay = reader.read("acme-dns-delay", wait).unwrap_or_default();
+    let delay = reader.read("acme-dns-delay", wait);
     match dns(reader, surroundings, server) {
-        Some(dns) => challenges.with_dns(dns).with_dns_delay(delay),
+        Some(dns) => match delay {
+            Some(delay) => challenges.with_dns(dns).with_dns_delay(delay),
+            None => challenges.with_dns(dns),
+        },
         None => {
             if needs_dns && reader.mistakes.is_empty() {
                 let mistake = "--acme-challenge dns-01 needs --acme-dns, which sets how TXT records are written";

@@ -49,7 +49,7 @@ impl Mock {
             .without_authority()
             .args(["--acme-directory", &self.pebble.directory(), "--acme-ca-file", &ca_file])
             .args(["--acme-challenge", "dns-01", "--acme-probe=false", "--acme-dns", provider])
-            .args(["--acme-resolver", &dns, "--acme-dns-servers", &dns])
+            .args(["--acme-resolver", &dns, "--acme-dns-servers", &dns, "--acme-dns-delay", "0"])
             .environment("ROO_LOG", "debug")
             .environment("SSL_CERT_FILE", self.context.path("mock-ca.pem"))
             .environment("SSL_CERT_DIR", self.context.path("no-certificates"))

@@ -40,7 +40,7 @@ async fn route53_validates_a_name_and_its_wildcard_and_keeps_other_values() -> R
     let node = Start::new(&context, "node")
         .without_authority()
         .args(["--acme-directory", &directory, "--acme-ca-file", &ca_file, "--acme-challenge", "dns-01"])
-        .args(["--acme-dns", "route53", "--acme-resolver", &dns, "--acme-dns-servers", &dns])
+        .args(["--acme-dns", "route53", "--acme-dns-delay", "0", "--acme-resolver", &dns, "--acme-dns-servers", &dns])
         .environment("ROO_LOG", "debug")
         .environment("AWS_ENDPOINT_URL_ROUTE_53", format!("http://{}", moto.address))
         .environment("AWS_ACCESS_KEY_ID", key_id)
