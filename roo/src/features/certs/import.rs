@@ -8,7 +8,7 @@ use roo_kv::{Compare, Op, Revision, SealError, Store, TXN_BYTES_MAX, Txn, TxnOut
 use roo_proxy::HostPattern;
 use roo_proxy::parse::{PemBundle, PemError};
 
-use crate::input::text;
+use crate::input::{quote, text};
 use crate::store::vault::Vault;
 use crate::store::{clock, keys};
 
@@ -67,6 +67,20 @@ pub(crate) fn check(import: Import) -> Result<Checked, NotImported> {
         true => Err(NotImported::NoHost { names: certificate.names }),
         false => Ok(Checked { certificate, names }),
     }
+}
+
+/// The fix for [`incomplete_chain`].
+pub(crate) const INCOMPLETE_CHAIN_FIX: &str = "append the issuer's certificate to the certificate file, or use fullchain.pem, \
+    and import it again. If a private root has signed the certificate directly, append that root";
+
+/// A warning if `certificate` would be served without its intermediate.
+pub(crate) fn incomplete_chain(certificate: &Certificate) -> Option<String> {
+    let name = certificate.names.first().filter(|_| certificate.lacks_issuer())?;
+    Some(format!(
+        "the chain of {name} has no intermediate certificate, so clients that do not know its issuer {} fail with \
+         \"unable to get local issuer certificate\"",
+        quote(&certificate.issuer)
+    ))
 }
 
 /// The certificates in `chain`, at least one, and the private key in `key` as canonical PEM.

@@ -69,6 +69,15 @@ pub(crate) struct CertificateDetails {
     pub(crate) challenges: Vec<ChallengeResult>,
     /// The URLs of the cluster's ACME accounts, in the order of the CAs.
     pub(crate) accounts: Vec<String>,
+    /// Set while a requested renewal is pending.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) renewal_request: Option<RenewalRequest>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RenewalRequest {
+    /// The errors of the request's own attempts. Null while it has yet to try a challenge type or a CA.
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -126,6 +135,8 @@ pub(crate) struct Imported {
     pub(crate) not_after: Time,
     #[schemars(with = "external::Managed")]
     pub(crate) managed: Managed,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use jiff::{SignedDuration, Timestamp};
 use roo_acme::{
-    Attempts, Authority, Facts, Inventory, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes,
+    Attempts, Authority, Facts, Inventory, Ledger, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes,
     choose_certificate, wildcard_above,
 };
 use roo_proxy::HostName;
@@ -20,7 +20,8 @@ pub(crate) use self::selection::Problem;
 use crate::features::certs::expiry::Expiry;
 use crate::features::certs::ledgers::Ledgers;
 use crate::features::certs::model::{
-    Certificate, CertificateDetails, ChallengeResult, Issued, STATES, SecondCertificate, ServedCertificate, Wait,
+    Certificate, CertificateDetails, ChallengeResult, Issued, RenewalRequest, STATES, SecondCertificate,
+    ServedCertificate, Wait,
 };
 use crate::model::Time;
 use crate::store::clock;
@@ -57,6 +58,11 @@ impl CertificateBook {
     /// The configured authority, with the issuers that routes choose.
     pub(crate) fn authority(&self) -> Authority {
         self.authority.clone()
+    }
+
+    /// What the issuer has stored about the CA at `directory`.
+    pub(crate) fn ledger(&self, directory: &str) -> Ledger {
+        self.ledgers.borrow().get(directory).cloned().unwrap_or_default()
     }
 
     /// How many certificates there are.
@@ -125,6 +131,10 @@ impl CertificateBook {
         let summary = standing.row(name);
         let probe = vault.probe(name).await;
         let mut shown = CertificateDetails { summary, routes, probe, ..Default::default() };
+        if let Some(request) = standing.wish.as_ref().filter(|wish| wish.revoke.is_none()) {
+            let error = standing.attempts.as_ref().and_then(|attempts| attempts.request_error(request));
+            shown.renewal_request = Some(RenewalRequest { error });
+        }
         for result in vault.challenge_history(name).await.unwrap_or_default().results {
             let kind = result.challenge.to_string();
             shown.challenges.push(ChallengeResult { kind, at: result.at.into(), error: result.error });

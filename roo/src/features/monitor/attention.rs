@@ -61,7 +61,13 @@ impl Monitor {
         let mut problems = Vec::new();
         if matches!(self.certificates.authority(), Authority::Off) && self.needs_certificates() {
             let description = || "cannot be ordered: --acme-directory is off".to_owned();
-            let missing = |name| Problem { name, is_served: false, is_imported: true, description: description() };
+            let missing = |name| Problem {
+                name,
+                is_served: false,
+                is_imported: true,
+                description: description(),
+                attempts: None,
+            };
             let mut waiting = self.certificates.matching("", Some("waiting"), &self.vault).await;
             waiting.retain(|name| !self.certificates.has_certificate_below(name));
             problems.extend(waiting.into_iter().map(missing));
@@ -218,11 +224,11 @@ async fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
     findings
 }
 
-fn certificate(Problem { name, is_served, is_imported, description }: Problem) -> Finding {
+fn certificate(Problem { name, is_served, is_imported, description, attempts }: Problem) -> Finding {
     let fix = if is_imported {
         "import a new one with `roo cert import`".to_owned()
     } else {
-        super::certificate_fix::of(&name, &description)
+        super::certificate_fix::of(&name, attempts.as_ref())
     };
     let message = format!("the certificate of {name} {description}");
     Finding::new("certificate", Severity::error_if(!is_served), message, fix).about(name)

@@ -154,7 +154,9 @@ pub(crate) async fn import(State(api): Shared, body: Body) -> Result<(HeaderMap,
     })?;
     let revision = import::store(&api.store, &api.vault, &checked).await?;
     let Facts { issuer, serial, not_after, managed, .. } = checked.certificate.facts();
-    let imported = Imported { names: checked.names, issuer, serial, not_after: not_after.into(), managed };
+    let problem = import::incomplete_chain(&checked.certificate);
+    let warnings = Vec::from_iter(problem.map(|problem| format!("{problem}: {}", import::INCOMPLETE_CHAIN_FIX)));
+    let imported = Imported { names: checked.names, issuer, serial, not_after: not_after.into(), managed, warnings };
     Ok((revision_header(revision), Json(imported)))
 }
 

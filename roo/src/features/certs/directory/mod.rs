@@ -106,6 +106,13 @@ impl Importer {
                 Ok(None) => {}
                 Ok(Some(Checked { certificate, names })) => {
                     tracing::info!(file, ?names, "imported a certificate from a file");
+                    if let Some(problem) = import::incomplete_chain(&certificate) {
+                        tracing::warn!(
+                            file,
+                            problem,
+                            "the chain is incomplete; append the issuer's certificate to the file"
+                        );
+                    }
                     serials.extend(names.into_iter().map(|name| (name, certificate.serial.clone())));
                 }
                 Err(NotImported::Store(error)) => {

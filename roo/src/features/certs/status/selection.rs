@@ -1,5 +1,7 @@
 //! Selects certificate names: by search and state, and those with a problem.
 
+use roo_acme::Attempts;
+
 use super::{CertificateBook, Standing, is_imported};
 use crate::features::certs::expiry::Expiry;
 use crate::store::clock;
@@ -13,6 +15,7 @@ pub(crate) struct Problem {
     pub(crate) is_imported: bool,
     /// Continues the phrase "the certificate of NAME".
     pub(crate) description: String,
+    pub(crate) attempts: Option<Attempts>,
 }
 
 impl CertificateBook {
@@ -42,6 +45,7 @@ impl CertificateBook {
             let standing = self.standing(name, vault).await;
             problems.extend(self.describe(&standing).map(|description| Problem {
                 description,
+                attempts: standing.attempts.clone(),
                 name: name.clone(),
                 is_served: standing.state() == "ready" || standing.served_by.is_some(),
                 is_imported: standing.facts.as_ref().map_or(standing.expired_wildcard.is_some(), is_imported),

@@ -1,5 +1,6 @@
 //! The checks of `roo doctor`: everything that needs attention, and those that need probes or a node's settings.
 
+mod certificates;
 mod exposure;
 mod links;
 mod names;
@@ -210,9 +211,11 @@ impl Monitor {
             }
             self.attention_with_statuses(&Selection::All).await
         };
-        let (mut results, reports, (attention, statuses)) = tokio::join!(names, reports, attention);
+        let (mut results, reports, (attention, statuses), certificates) =
+            tokio::join!(names, reports, attention, certificates::check(self, skip));
 
         results.findings.extend(attention);
+        results.findings.extend(certificates);
         results.findings.extend(open_scripts(self).await);
         for (node, error) in &reports.missing {
             let subject = Some(node.id.to_string());

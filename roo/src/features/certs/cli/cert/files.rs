@@ -84,9 +84,12 @@ async fn replaced_by(client: &ClientArgs, chain: &str, key: &str) -> Vec<(String
     replaced
 }
 
-/// Has the node take a certificate.
+/// Has the node take a certificate, and prints its warnings.
 pub(super) async fn put(client: &ClientArgs, import: &certs::Import) -> Result<Response<Imported>, Failure> {
-    Response::parse(&client.send(Method::PUT, "/roo/v1/certs", response::body(import)).await?)
+    let body = client.send(Method::PUT, "/roo/v1/certs", response::body(import)).await?;
+    let imported: Response<Imported> = Response::parse(&body)?;
+    imported.warnings.iter().for_each(output::warn);
+    Ok(imported)
 }
 
 pub(super) async fn export(client: &ClientArgs, args: &Export) -> Result<(), Failure> {

@@ -99,7 +99,7 @@ async fn ask(client: &ClientArgs, name: &str, what: &str, body: Bytes) -> Result
     client.send(Method::POST, &format!("{}/{what}", path(name)), body).await.map(drop)
 }
 
-/// Looks until it is `done`, or has failed since `before` and no other challenge type follows at once.
+/// Looks until it is `done`, or has failed since `before` and no other challenge type or CA follows at once.
 async fn wait(
     client: &ClientArgs,
     name: &str,
@@ -122,8 +122,16 @@ async fn wait(
 
             let has_failed = now.last_error_at.is_some() && now.last_error_at != last_error_at;
             last_error_at.clone_from(&now.last_error_at);
-            if has_failed && !next_type_follows(challenges_before, &details, &mut failed_types) {
-                let error = now.last_error.as_deref().unwrap_or_default();
+            let error = match &details.renewal_request {
+                // Until the node has seen this request, it may still show the result of an earlier request.
+                Some(request) => request.error.as_ref().filter(|_| now.asked != before.asked),
+                // A revocation, or a node of an older release.
+                None if has_failed && !next_type_follows(challenges_before, &details, &mut failed_types) => {
+                    now.last_error.as_ref()
+                }
+                None => None,
+            };
+            if let Some(error) = error {
                 let what = match now.state == "revoked" && before.state != "revoked" {
                     true => "the certificate is revoked, but the order of its replacement failed",
                     false => "the request failed",

@@ -40,7 +40,9 @@ export function openCertificateForm() {
         throw new ApiError(0, "bad-field", "enter both the certificate chain and the private key");
       }
       const { data } = await call("PUT", "/roo/v1/certs", { body: state });
-      showToast("ok", `Uploaded the certificate for ${data.names.join(", ")}`);
+      const { names, warnings = [] } = data;
+      const message = `Uploaded the certificate for ${names.join(", ")}`;
+      showToast(warnings.length ? "warning" : "ok", [message, ...warnings].join("; "));
     },
   });
 }

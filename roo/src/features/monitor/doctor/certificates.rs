@@ -1,0 +1,52 @@
+//! Certificate problems that no failed order reveals: a fallback CA that cannot issue, and an incomplete imported chain.
+
+use futures_util::future::join_all;
+use roo_acme::{AcmeConfig, Authority};
+
+use crate::features::certs::import::{INCOMPLETE_CHAIN_FIX, incomplete_chain};
+use crate::features::certs::status::is_imported;
+use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::{Monitor, certificate_fix};
+
+pub(super) async fn check(monitor: &Monitor, skip: &[&'static str]) -> Vec<Finding> {
+    if skip.contains(&"certificate") {
+        return Vec::new();
+    }
+    let mut findings = incomplete_chains(monitor).await;
+
+    // With several CAs, a CA that works hides the failure of any other CA, including the first.
+    if let Authority::Acme(cas) = monitor.certificates.authority()
+        && cas.iter().len() > 1
+    {
+        let checks: Vec<_> = cas.iter().map(|config| unusable_ca(monitor, config)).collect();
+        findings.extend(join_all(checks).await.into_iter().flatten());
+    }
+    findings
+}
+
+async fn unusable_ca(monitor: &Monitor, config: &AcmeConfig) -> Option<Finding> {
+    let directory = &config.directory;
+    let has_account = monitor.vault.account_url(directory).await.is_some();
+    let problem = roo_acme::ca_problem(config, &monitor.certificates.ledger(directory), has_account).await?;
+
+    let message = format!("the CA {directory} cannot issue certificates: {}", problem.message);
+    let fix = certificate_fix::of_setting(problem.kind).unwrap_or("check the settings for this CA");
+    Some(Finding::new("certificate", Severity::Warning, message, fix).about(directory))
+}
+
+async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = Vec::new();
+    for (name, _) in monitor.certificates.in_use() {
+        if !monitor.certificates.facts(&name).is_some_and(|facts| is_imported(&facts)) {
+            continue;
+        }
+        let Ok(Some(certificate)) = monitor.vault.certificate(&name).await else { continue };
+        let Some(message) = incomplete_chain(&certificate) else { continue };
+
+        // A certificate is stored once for each of its names.
+        if findings.iter().all(|finding| finding.message != message) {
+            findings.push(Finding::new("certificate", Severity::Warning, message, INCOMPLETE_CHAIN_FIX).about(name));
+        }
+    }
+    findings
+}
