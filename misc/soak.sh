@@ -126,7 +126,7 @@ run() {
     build) build ;;
     units) cargo_test --lib --bins --test behaviour --test issuing --test cluster ;;
     apps) misc/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
-    issuers) cargo_test --test e2e -- issuers --nocapture ;;
+    issuers) cargo_test --test e2e -- issuers issuance::first_mistakes:: --include-ignored --nocapture ;;
     years) cargo_test --test e2e -- --ignored --nocapture clocks::years:: ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;
     safety) cargo_test --test e2e -- --nocapture safety:: guards:: ;;

@@ -45,6 +45,7 @@ mod http3;
 mod imports;
 mod installer;
 mod isolation;
+mod issuance;
 mod issuers;
 mod kv;
 mod layers;
