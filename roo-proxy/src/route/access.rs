@@ -194,9 +194,12 @@ impl RouteDocument {
 
     /// Whether a client needs a login, an address on an allow list, or a certificate. Deny lists and countries do not count.
     pub(crate) fn is_private(&self) -> bool {
-        let is_private = |path: &str| path.starts_with("auth.") || matches!(path, "allow_clients" | "allow_lists");
-        let needs_certificate = self.client_tls.ca.is_some() && !self.client_tls.optional;
-        needs_certificate || self.restricts_access() && self.access().fields().map(Field::path).any(is_private)
+        let settings = self.settings();
+        let checks_credentials = settings.auth.as_ref().is_some_and(|auth| auth.basic.is_some() || auth.jwt.is_some());
+        let has_auth_service = !self.auth_services().is_empty();
+        let has_login = checks_credentials || has_auth_service || self.has(fields::keys::OIDC);
+        let has_allow_list = settings.allow_clients.is_some() || self.get(fields::keys::ALLOW_LISTS).is_some();
+        has_login || has_allow_list || self.client_tls.ca.is_some() && !self.client_tls.optional
     }
 
     /// The fields with a [protection](Field::protection) that it has.

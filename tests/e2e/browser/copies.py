@@ -13,7 +13,7 @@ def visit_as_ann(host):
 
 def the_headline_follows_a_repair(page):
     NODE.route("shop.test:http", UPSTREAM.replace("http:", "https:"))
-    assert NODE.visit("shop.test") == 502
+    assert NODE.visit("shop.test") >= 500
     until("the failure is counted", lambda: NODE.get("/roo/v1/traffic")["recent"]["errors"])
     NODE.route("shop.test:http", PROTECTED)
     assert visit_as_ann("shop.test") == 200

@@ -31,9 +31,11 @@ impl RouteTable {
             return Vec::new();
         }
 
-        let related = self.rules_of_hosts(self.protected_hosts.keys()).filter(is_related);
-        let protected = by_backend(related.filter(|rule| rule.entry.route.is_private()).collect());
+        let written: HashSet<&HostPattern> = hosts.iter().copied().collect();
+        let of_written = protected_by_backend(self.rules_of_hosts(hosts.iter().copied()));
+        let of_all = protected_by_backend(self.rules_of_hosts(self.protected_hosts.keys()).filter(is_related));
         let findings = open.into_iter().filter_map(|rule| {
+            let protected = if written.contains(&rule.key().origin.host) { &of_all } else { &of_written };
             let mut others = backends(rule).filter_map(|backend| protected.get(&backend)).flatten();
             let other = others.find(|other| self.bypasses(rule, other))?;
             let problem = format!("is open, but leads to the same destination as the protected {}", other.key());
@@ -55,9 +57,9 @@ impl RouteTable {
         // A host that has its own rule for `/admin` does not bypass the `/admin` of another host.
         let is_counterpart = |rule: &Rule| {
             rule.key() != open.key()
-                && !forwards_openly(rule)
                 && rule.key().path == protected.key().path
                 && rule.settings().matching == protected.settings().matching
+                && !forwards_openly(rule)
         };
         if is_within(protected, open) {
             return !self.rules_of(&open.key().origin).is_some_and(|rules| rules.iter().any(is_counterpart));
@@ -67,13 +69,24 @@ impl RouteTable {
 }
 
 /// Each list is sorted by key, so that a finding always names the same rule.
-fn by_backend(mut rules: Vec<&Rule>) -> HashMap<Backend<'_>, Vec<&Rule>> {
+///
+/// Thousands of hosts may protect the same `/admin` of one application. Two of them stand for all, since one may be the open
+/// rule's own host.
+fn protected_by_backend<'a>(rules: impl Iterator<Item = &'a Rule>) -> HashMap<Backend<'a>, Vec<&'a Rule>> {
+    let mut rules: Vec<&Rule> = rules.filter(|rule| rule.entry.route.is_private()).collect();
     rules.sort_by(|a, b| a.key().cmp(b.key()));
 
+    let mut counts: HashMap<_, usize> = HashMap::new();
     let mut lists: HashMap<_, Vec<_>> = HashMap::new();
     for rule in rules {
-        for backend in backends(rule) {
-            lists.entry(backend).or_default().push(rule);
+        let key = rule.key();
+        let upstreams = Vec::from_iter(rule.entry.route.upstreams());
+        let count = counts.entry((upstreams, key.origin.scheme, key.origin.port, &key.path, &key.name)).or_default();
+        *count += 1;
+        if *count <= 2 {
+            for backend in backends(rule) {
+                lists.entry(backend).or_default().push(rule);
+            }
         }
     }
     lists
@@ -88,11 +101,7 @@ fn is_open(rule: &Rule) -> bool {
     let settings = rule.settings();
     let selects_clients = settings.matching.iter().any(|conditions| !client_lists(conditions, false).is_empty());
     let is_excepted = rule.entry.lifted.iter().any(|exceptions| exceptions.is_guard);
-    settings.auth.is_none()
-        && settings.allow_clients.is_none()
-        && !selects_clients
-        && !is_excepted
-        && forwards_openly(rule)
+    settings.auth.is_none() && !selects_clients && !is_excepted && forwards_openly(rule)
 }
 
 /// Other findings compare the rules of one origin, and a host's HTTP rules with its HTTPS rules.
