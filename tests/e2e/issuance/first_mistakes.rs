@@ -53,7 +53,7 @@ impl Mistake {
             Zone => "does not have the name's zone",
             Resolver => "resolver cannot look up",
             Caa => "a CAA record forbids",
-            ARecord => "another server has answered the CA on port 80: check that the A record 127.0.0.9",
+            ARecord => "another server has answered the CA: check that the A record 127.0.0.9",
             AaaaRecord => "the AAAA record ::1",
             ClosedPort => "cannot reach port 80",
             EabKey => "set --acme-eab",

@@ -88,7 +88,7 @@ fn of_validation(challenge: Option<Challenge>, kind: Kind, addresses: &[IpAddr])
         Kind::Connection => {
             format!("the CA cannot reach port {port}: check the firewall, port forwarding, and {records}")
         }
-        Kind::WrongResponse => format!("another server has answered the CA on port {port}: check {records}"),
+        Kind::WrongResponse => format!("another server has answered the CA: check {records}"),
         _ => return None,
     })
 }
