@@ -143,6 +143,8 @@ def an_open_path_below_a_password_is_added_only_after_a_warning(page):
     expect(dialog.locator(".review")).to_contain_text(warning)
     finish(page, "Add anyway")
     until("the path is open", lambda: send(NODE.http, "GET", "/api/", None, {"Host": "wiki.test"})[0] == 200)
+    # Each later protected route to the same upstream would warn of this open route.
+    NODE.call("DELETE", "/roo/v1/kv/com.roo.host:wiki.test:http/api/")
 
 
 def every_row_of_the_field_table_has_a_control(page):
