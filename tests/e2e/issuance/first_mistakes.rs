@@ -198,7 +198,7 @@ impl Setup {
 
 async fn wait_for_certificate(node: &Node, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
     until(what, async || {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         let shown = node.api.get(&format!("/roo/v1/certs/{NAME}")).await?.json()?;
         ensure!(holds(&shown), "{shown}");
         Ok(())
@@ -219,8 +219,7 @@ async fn wait_for_long_backoff(node: &Node) -> Result<()> {
     Ok(())
 }
 
-async fn recovers(mistake: Mistake) -> Result<()> {
-    let setup = Setup::new(mistake).await?;
+async fn recovers(setup: Setup) -> Result<()> {
     let node = setup.make_mistake().await?;
     wait_for_certificate(&node, "an order fails", |shown| shown["state"] == "failed").await?;
     setup.check_advice(&node).await.context("after the first failure")?;
@@ -233,8 +232,8 @@ async fn recovers(mistake: Mistake) -> Result<()> {
 
     let elapsed = fixed_at.elapsed();
     let failed = setup.ca.failed();
-    println!("{mistake:?}: issued {elapsed:.1?} after the fix, with {failed} failed validations");
-    ensure!(elapsed < Duration::from_mins(1) && failed < FAILED_VALIDATIONS_LIMIT);
+    println!("{:?}: issued {elapsed:.1?} after the fix, with {failed} failed validations", setup.mistake);
+    ensure!(elapsed < Duration::from_mins(1) && failed < FAILED_VALIDATIONS_LIMIT, "{}", node.process.output());
     Ok(())
 }
 
@@ -242,7 +241,13 @@ async fn recovers(mistake: Mistake) -> Result<()> {
 #[ignore = "waits for real backoffs: make soak PARTS=issuers"]
 async fn each_mistake_is_named_and_its_fix_brings_the_certificate_within_a_minute() -> Result<()> {
     let mistakes = [Token, Provider, Zone, Resolver, Caa, ARecord, AaaaRecord, ClosedPort, EabKey, Directory];
-    let results = join_all(mistakes.map(|mistake| Box::pin(recovers(mistake)))).await;
+
+    // Each Pebble generates RSA keys at its start, so ten at once can exceed the deadline on a busy machine.
+    let mut setups = Vec::new();
+    for mistake in mistakes {
+        setups.push(Setup::new(mistake).await?);
+    }
+    let results = join_all(setups.into_iter().map(|setup| Box::pin(recovers(setup)))).await;
 
     let failures =
         mistakes.iter().zip(results).filter_map(|(mistake, result)| Some(format!("{mistake:?}: {:#}", result.err()?)));
