@@ -81,6 +81,8 @@ pub(crate) fn refuses(node: &Node, peer: NodeId, ask: &Ask) -> bool {
     match ask {
         // A vote from a log that has lost entries could elect a node that lacks acknowledged writes.
         Ask::Vote(_) | Ask::PreVote(_) if node.raft.member(peer).is_none() => is_lone_leader(),
+        // A later member that has restarted finds the conflict again through this answer.
+        Ask::IsMember { .. } => false,
         // The comparison goes on, and a leader with a real quorum may overrule this node.
         Ask::History | Ask::Diverged(_) | Ask::Append(_) | Ask::SnapshotOffset { .. } | Ask::Progress { .. } => false,
         _ => node.diverged.side_of(peer) == Some(Side::LaterMember) && is_lone_leader(),
