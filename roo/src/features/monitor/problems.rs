@@ -4,6 +4,11 @@ use super::finding::{Finding, Severity};
 use super::{Monitor, Selection};
 
 impl Monitor {
+    /// Set if this node has recently refused or closed transfers for lack of memory.
+    pub(crate) fn memory_finding(&self) -> Option<Finding> {
+        self.problems_of("this node", &Selection::All).into_iter().find(|finding| finding.check == "memory")
+    }
+
     pub(super) fn problems_of(&self, node: &str, selection: &Selection) -> Vec<Finding> {
         let state = self.routes.state();
         let findings = self.problems.list().into_iter().filter_map(|((check, subject), problem)| {

@@ -119,7 +119,7 @@ async fn warnings(api: &ClusterApi, rights: &Rights) -> [Vec<String>; 2] {
     other_warnings.extend(of_services);
 
     if rights.may_list(keys::ROUTE_PREFIX) {
-        for finding in api.monitor.volume_findings() {
+        for finding in api.monitor.volume_findings().into_iter().chain(api.monitor.memory_finding()) {
             let warning = format!("{}; {}", finding.message, finding.fix);
             route_warnings.push(warning.clone());
             other_warnings.push(warning);

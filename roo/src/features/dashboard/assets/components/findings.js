@@ -26,7 +26,7 @@ export function badgeText(findings, omitted) {
 
 /** The page that shows a finding's subject. @param {Api.Finding} finding */
 export function pageOf({ check, subject }) {
-  if (["quorum", "node", "disk", "buffers", "store", "port", "backup", "failover"].includes(check))
+  if (["quorum", "node", "disk", "buffers", "memory", "store", "port", "backup", "failover"].includes(check))
     return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
   if (["route", "instances", "errors"].includes(check))
