@@ -16,7 +16,7 @@ mod options {
     sockopt_impl!(WindowClamp, SetOnly, libc::IPPROTO_TCP, libc::TCP_WINDOW_CLAMP, usize);
 }
 
-/// Gives the buffer about the `bytes` that it had before it was fixed, and lets the kernel grow it from there.
+/// Gives the buffer about `bytes`, and lets the kernel grow it from there.
 ///
 /// # Errors
 ///

@@ -22,6 +22,10 @@ const RECEIVE_BYTES_MIN: usize = 32 * 1024;
 /// The largest fixed receive buffer while memory is short.
 const SHORT_RECEIVE_BYTES_MAX: usize = 256 * 1024;
 
+/// If a fixed buffer has limited its transfer, it becomes automatic with so many times its size. The kernel grows a buffer only
+/// when the rate exceeds the socket's best rate so far, which the same size or a smaller one would prevent.
+const RESUME_FACTOR: usize = 4;
+
 /// A sender waits for a timer if the window is smaller than a few segments. On loopback, a segment has 64 KiB.
 const SEGMENTS_MIN: usize = 4;
 
@@ -38,7 +42,7 @@ pub(crate) const SEGMENT_BYTES: usize = 16 * 1024;
 pub(crate) struct ReceiveBuffer {
     /// `None` while the kernel chooses the size.
     fixed_bytes: Option<usize>,
-    /// The size that the kernel had chosen when the buffer was fixed.
+    /// The size with which a fixed buffer becomes automatic again: at least what the kernel had chosen before.
     automatic_bytes: usize,
     /// Whether the kernel has refused to make the buffer automatic again.
     is_locked: bool,
@@ -103,6 +107,7 @@ impl ReceiveBuffer {
             // The window is half of the buffer, so this lets the rate grow for round trips of up to half a second.
             let bytes = rate.next_power_of_two().min(SHORT_RECEIVE_BYTES_MAX);
             if bytes > fixed_bytes {
+                self.automatic_bytes = self.automatic_bytes.max(RESUME_FACTOR * bytes);
                 self.resize(socket, bytes);
             }
         }
@@ -254,5 +259,8 @@ mod tests {
             buffer.drained(&socket, second * 1_000_000);
         }
         assert_eq!(size_of_buffer(&socket), SHORT_RECEIVE_BYTES_MAX);
+
+        buffer.release(&socket);
+        assert!(size_of_buffer(&socket) > SHORT_RECEIVE_BYTES_MAX, "the rate must be able to grow afterwards");
     }
 }
