@@ -52,7 +52,7 @@ impl CheckHeaders {
     }
 }
 
-/// `None` for a route such as `*.example`, and for a TCP route.
+/// `None` for a route such as `*.example` or `*:5432:tcp`.
 pub(in crate::forward) fn exact_host(entry: &Entry) -> Option<String> {
     match &entry.key.as_ref()?.origin.host {
         HostPattern::Exact(name) if !entry.has_many_hosts() => Some(name.to_string()),
@@ -73,9 +73,9 @@ struct Visit<'a> {
 }
 
 impl Visit<'_> {
-    /// A TCP route forwards no headers.
+    /// A TCP or UDP route forwards no headers, and an application that expects no proxy may refuse them.
     fn forwarding_headers(&self, upstream_host: &str) -> Headers {
-        let Some(key) = &self.entry.key else { return Vec::new() };
+        let Some(key) = self.entry.key.as_ref().filter(|key| key.transport.is_none()) else { return Vec::new() };
         let scheme = key.origin.scheme;
         let port = key.origin.port.unwrap_or(scheme.default_port()).to_string();
 

@@ -13,6 +13,7 @@ use serde_json::json;
 use super::{ask, served_by, set_route};
 use crate::bench::{Bench, SOON, until};
 use crate::client::{field, full, status};
+use crate::ports::free;
 use crate::upstream::{Upstream, nobody};
 
 /// Answers checks of `/health` with a status that the test sets; 0 never answers.
@@ -267,6 +268,23 @@ async fn a_health_check_has_the_headers_of_a_visit_unless_its_own_replace_them()
     ] {
         assert_eq!(Vec::from_iter(headers.get_all(name)), [value], "{name}");
     }
+}
+
+#[tokio::test]
+async fn the_health_check_of_a_tcp_route_has_no_forwarding_headers() {
+    let (sender, mut checks) = tokio::sync::mpsc::unbounded_channel();
+    let upstream = Upstream::serve(move |request: Request<Incoming>| {
+        let _ = sender.send(request.headers().clone());
+        async { Response::new(full("")) }
+    });
+    let upstream = upstream.await;
+    let rule = format!("*:{}:tcp", free());
+    let route = json!({"to": format!("tcp://{}", upstream.address), "health": {"path": "/up"}});
+    let bench = Bench::with(Config::default());
+    bench.only_routes(&[(rule.as_str(), route.to_string())]);
+
+    let headers = tokio::time::timeout(SOON, checks.recv()).await.unwrap().unwrap();
+    assert!(headers.keys().all(|name| !name.as_str().starts_with("x-")), "{headers:?}");
 }
 
 #[tokio::test]
