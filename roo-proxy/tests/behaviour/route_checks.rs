@@ -126,7 +126,6 @@ async fn a_check_has_the_header_edits_of_its_route() {
         r#"x-forwarded-port: "80""#,
         r#"x-origin: "http://shop.test/""#,
         r#"x-real-ip: "127.0.0.1""#,
-        r#"x-session: """#,
         r#"x-tenant: "blue""#,
     ];
     assert_eq!(headers, expected);

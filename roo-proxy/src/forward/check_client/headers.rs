@@ -101,7 +101,8 @@ impl Visit<'_> {
         }
     }
 
-    /// Fills in the placeholders. `None` if the value needs a host that is not known.
+    /// Fills in the placeholders. `None` if the value needs a user, a visitor's header, or a host that is not known:
+    /// an application may refuse an incomplete value, such as `Bearer` without a token.
     fn fill(&self, value: &HeaderValue) -> Option<HeaderValue> {
         let Some(pieces) = pieces(value) else { return Some(value.clone()) };
 
@@ -115,7 +116,7 @@ impl Visit<'_> {
                 Piece::Path => self.path.split_once('?').map_or(self.path, |(path, _)| path),
                 Piece::Method => "GET",
                 Piece::RequestId => self.agent,
-                Piece::User | Piece::Header(_) => "",
+                Piece::User | Piece::Header(_) => return None,
             });
         }
         HeaderValue::from_bytes(text.trim_ascii().as_bytes()).ok()

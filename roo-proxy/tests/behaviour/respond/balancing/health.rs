@@ -249,9 +249,10 @@ async fn a_health_check_has_the_headers_of_a_visit_unless_its_own_replace_them()
         async { Response::new(full("")) }
     });
     let upstream = upstream.await;
+    let set = json!({"X-Url": "{scheme}://{host}{path}", "X-Key": "visitor", "Host": "{header.X-Tenant}.internal"});
     let route = json!({
         "to": upstream.url(),
-        "headers": {"request": {"set": {"X-Url": "{scheme}://{host}{path}", "X-Key": "visitor"}}},
+        "headers": {"request": {"set": set}},
         "health": {"path": "/up", "headers": {"X-Key": "check", "X-Real-IP": "192.0.2.1"}},
     });
     let bench = Bench::with(Config::default());
@@ -259,6 +260,7 @@ async fn a_health_check_has_the_headers_of_a_visit_unless_its_own_replace_them()
 
     let headers = tokio::time::timeout(SOON, checks.recv()).await.unwrap().unwrap();
     for (name, value) in [
+        ("host", "shop.test"),
         ("x-forwarded-proto", "https"),
         ("x-forwarded-host", "shop.test"),
         ("x-forwarded-for", "127.0.0.1"),
