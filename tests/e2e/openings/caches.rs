@@ -69,6 +69,7 @@ async fn a_response_is_private_if_a_stranger_would_not_get_it() -> Result<()> {
         (json!({ "match": { "clients": [LAN] }, "auth": "none" }), PRIVATE),
         (with_headers(json!({ "default": { "cache-control": "max-age=5" } })), PRIVATE),
         (with_headers(json!({ "set": { "cache-control": "max-age=5" } })), "max-age=5"),
+        (with_headers(json!({ "set": { "cache-control": PRIVATE } })), PRIVATE),
         (json!({ "deny_clients": ["192.0.2.0/24"] }), PUBLIC),
         (json!({}), PUBLIC),
     ] {

@@ -21,6 +21,8 @@ const SURROGATE_CONTROL: HeaderName = HeaderName::from_static("surrogate-control
 struct PrivateResponse {
     /// Otherwise only some requests are private: those with an optional certificate, or from an excepted network.
     is_always_private: bool,
+    /// Whether `headers.response` sets or adds `Cache-Control`.
+    sets_cache_control: bool,
     /// The `Cache-Control` in `headers.response.default`.
     own_default: Option<HeaderValue>,
     has_configured_proxies: bool,
@@ -31,13 +33,14 @@ pub(super) fn compile(entry: &Entry, config: &Config) -> Option<Box<dyn Policy>>
     let selects_clients = route.settings().matching.iter().any(|it| !client_lists(it, false).is_empty());
     let is_always_private = route.is_private() || selects_clients;
     let may_be_private = is_always_private || entry.has_private_base || route.client_tls.ca.is_some();
-    if !may_be_private || sets_header(entry, &CACHE_CONTROL) {
+    if !may_be_private {
         return None;
     }
 
     let defaults = route.get(keys::RESPONSE_HEADER_DEFAULTS);
     Some(Box::new(PrivateResponse {
         is_always_private,
+        sets_cache_control: sets_header(entry, &CACHE_CONTROL),
         own_default: defaults.into_iter().find(|(name, _)| *name == CACHE_CONTROL).map(|(_, value)| value),
         has_configured_proxies: !config.trusted_proxies.is_empty(),
     }))
@@ -46,7 +49,7 @@ pub(super) fn compile(entry: &Entry, config: &Config) -> Option<Box<dyn Policy>>
 impl Policy for PrivateResponse {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let has_proxies = self.has_configured_proxies || !explainer.admission.listed_proxies.load().is_empty();
-        if self.is_always_private && has_proxies {
+        if self.is_always_private && !self.sets_cache_control && has_proxies {
             explainer.response_effect("headers.response", "adds Cache-Control: private behind a trusted proxy");
         }
     }
@@ -55,12 +58,15 @@ impl Policy for PrivateResponse {
         if !context.client.peer.trusted || response.status == 101 || !self.is_private(context) {
             return;
         }
-        if self.own_default.as_ref().is_some_and(|own| response.header(&CACHE_CONTROL).eq([own.as_bytes()])) {
+
+        let has_own_default =
+            self.own_default.as_ref().is_some_and(|own| response.header(&CACHE_CONTROL).eq([own.as_bytes()]));
+        if !self.sets_cache_control && !has_own_default {
+            let private = private_cache_control(response);
+            response.headers.set(CACHE_CONTROL, private);
+        } else if !forbids_sharing(response) {
             return;
         }
-
-        let private = private_cache_control(response);
-        response.headers.set(CACHE_CONTROL, private);
 
         let original = response.original;
         let names = original.iter().filter(|field| overrides_cache_control(field.name));
@@ -93,6 +99,12 @@ impl PrivateResponse {
 fn sets_header(entry: &Entry, name: &HeaderName) -> bool {
     let rules = entry.route.settings().headers.iter().map(|headers| &headers.response);
     rules.flat_map(|rules| rules.set.iter().chain(&rules.add)).any(|(own, _)| own == name)
+}
+
+/// Whether `Cache-Control` forbids a shared cache to reuse the response without asking Roo.
+fn forbids_sharing(response: &ResponseHead<'_>) -> bool {
+    let forbids = |directive: &[u8]| ["private", "no-store", "no-cache"].iter().any(|name| is_named(directive, name));
+    response.header(&CACHE_CONTROL).flat_map(split_outside_quotes).any(forbids)
 }
 
 /// The headers that some shared cache prefers to `Cache-Control`, such as `CDN-Cache-Control` (RFC 9213).
