@@ -103,6 +103,7 @@ async fn a_block_that_misses_a_route_or_hides_a_wildcard() -> Result<()> {
     let node = behind_a_proxy(Start::new(&context, "node")).await?;
     let bots = || json!({ "match": { "headers": { "user-agent": "GPTBot" } }, "respond": { "status": 403 } });
     let not_found = || json!({ "respond": { "status": 404 } });
+    let hidden = |conditions: Value| json!({ "match": conditions, "respond": { "status": 404 } });
 
     for (rule, route, expected) in [
         ("app.test:http", json!({ "to": APP }), ""),
@@ -113,6 +114,13 @@ async fn a_block_that_misses_a_route_or_hides_a_wildcard() -> Result<()> {
         ("both.test:http", json!({ "to": APP }), ""),
         ("both.test:https", json!({ "to": APP }), ""),
         ("both.test:https/metrics/", not_found(), "add the same block as the route both.test:http/metrics/"),
+        ("shop.test:http", json!({ "to": APP }), ""),
+        ("shop.test:http/static/", json!({ "to": APP }), ""),
+        ("shop.test:http/;a", hidden(json!({ "prefix": "/private" })), ""),
+        ("shop.test:http/;b", hidden(json!({ "regex": "^/wp-login.*" })), ""),
+        ("shop.test:http/;c", hidden(json!({ "prefix": "/static/private" })), "is not covered"),
+        ("shop.test:http/;d", hidden(json!({ "regex": "^/statics?/a" })), "is not covered"),
+        ("shop.test:http/;e", hidden(json!({ "regex": "^/old|bak$" })), "is not covered"),
         ("paths.test:http", not_found(), ""),
         ("paths.test:http/api/", json!({ "to": APP }), ""),
         ("*.wide.test:http", json!({ "to": APP }), ""),

@@ -47,8 +47,28 @@ fn bypassing<'a>(rules: &'a Rules, block: &Rule, site: Option<&Rule>) -> Vec<&'a
     }
 
     let has_path_condition = block.settings().matching.iter().any(tests_path);
-    let earlier = rules.iter().filter(|rule| forwards(rule) && precedes(rule, block));
+    let earlier = rules.iter().filter(|rule| forwards(rule) && precedes(rule, block) && may_share_paths(rule, block));
     earlier.filter(|rule| !has_path_condition || is_same_site(rule)).collect()
+}
+
+/// A block for the prefix `/private`, or for the pattern `^/private`, does not concern the rule for `/static`.
+fn may_share_paths(rule: &Rule, block: &Rule) -> bool {
+    let Some(conditions) = &block.settings().matching else { return true };
+    let of_prefix = conditions.prefix.as_ref().map(|prefix| prefix.as_str());
+    let of_regex = conditions.regex.as_ref().and_then(|regex| literal_start(regex.as_str()));
+
+    let path = rule.key().path.as_str();
+    of_prefix.into_iter().chain(of_regex).all(|start| start.starts_with(path) || path.starts_with(start))
+}
+
+/// What every path that matches `pattern` starts with, if that is evident.
+fn literal_start(pattern: &str) -> Option<&str> {
+    let anchored = pattern.strip_prefix('^').filter(|rest| !rest.contains('|'))?;
+    let rest = anchored.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "/-_".contains(c));
+
+    let is_last_optional = rest.starts_with(['?', '*', '{']);
+    let length = anchored.len() - rest.len();
+    anchored.get(..length.saturating_sub(usize::from(is_last_optional)))
 }
 
 fn has_same_block(rules: &Rules, rule: &Rule, block: &Rule) -> bool {
