@@ -50,6 +50,7 @@ async fn an_open_route_to_a_protected_destination() -> Result<()> {
         ("twin.test:http", json!({ "to": OTHER }), ""),
         ("other.test:http/admin/", with_password(OTHER), "twin.test:http is open"),
         ("twin.test:http/admin/", with_password(OTHER), ""),
+        ("twin.test:http/v1/", json!({ "to": OTHER, "strip_prefix": true }), ""),
         ("api.test:http/api/", json!({ "to": OTHER }), ""),
         ("private.test:http", with_password("http://127.0.0.1:5000/private"), ""),
         ("public.test:http", json!({ "to": "http://127.0.0.1:5000/public" }), ""),

@@ -61,10 +61,17 @@ impl RouteTable {
                 && rule.settings().matching == protected.settings().matching
                 && !forwards_openly(rule)
         };
+        let counterpart =
+            self.rules_of(&open.key().origin).and_then(|rules| rules.iter().find(|it| is_counterpart(it)));
         if is_within(protected, open) {
-            return !self.rules_of(&open.key().origin).is_some_and(|rules| rules.iter().any(is_counterpart));
+            return counterpart.is_none();
         }
-        is_within(open, protected) || open.settings().changes_path() || protected.settings().changes_path()
+
+        // The counterpart also guards a path that becomes `/admin`, such as `/api/admin` without its prefix.
+        let is_guarded = counterpart.is_some_and(|rule| share_backend(open, rule));
+        is_within(open, protected)
+            || open.settings().changes_path() && !is_guarded
+            || protected.settings().changes_path()
     }
 }
 
