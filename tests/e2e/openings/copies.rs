@@ -53,3 +53,19 @@ async fn a_copy_has_all_protections_or_is_refused() -> Result<()> {
     copy(&team, "app.test:http?to=team.test", 403, "").await?;
     copy(&team, "team.test?to=foreign.test", 403, "").await
 }
+
+#[tokio::test]
+async fn a_rename_warns_of_what_stays_at_the_old_name() -> Result<()> {
+    let context = Context::new();
+    let node = behind_a_proxy(Start::new(&context, "node")).await?;
+    run(&node, "route add http://app.test --respond home").await?;
+    run(&node, "route add http://app.test/shop --respond shop").await?;
+    run(&node, "route pause http://app.test/shop").await?;
+    run(&node, &format!("policy add login --hosts app.test --except app.test/hook --basic-auth {ANN}")).await?;
+
+    let rename = "app.test:http?to=new.test&rename=1&dry_run=1";
+    for text in ["app.test:http/shop/ is paused", "a policy excepts app.test/hook"] {
+        until(text, async || copy(&node.api, rename, 200, text).await).await?;
+    }
+    Ok(())
+}

@@ -3,9 +3,12 @@
 //! The copy is protected as the original is, or it is refused. So the routes below the original's path are copied too, such
 //! as a password for `/admin`, and the copy names each policy whose `hosts` cover only the original.
 
+use std::collections::BTreeSet;
+
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use roo_kv::{Entry, Key, Op, ReadLevel, Txn};
+use roo_proxy::policy::Exception;
 use roo_proxy::{RouteDocument, RouteTable, RuleKey};
 use serde::Deserialize;
 
@@ -71,9 +74,8 @@ pub(super) async fn copy(
 
     let is_shown = |key: &Key| rights.may_read(key.as_str());
     let mut warnings = after.warnings(&to, is_shown).await;
-    if let Some((target, _)) = before.pauses.of(&from).filter(|_| before.pauses.of(&to).is_none()) {
-        warnings.push(format!("{target} is paused, but {to} is served at once"));
-    }
+    warnings.extend(lost_pauses(&before, &copies));
+    warnings.extend(lost_exceptions(&before.table, &after.table, &copies));
     if query.rename {
         warnings.extend(rename_warnings(&before, &from));
     }
@@ -170,6 +172,31 @@ fn check_protections(before: &RouteTable, after: &RouteTable, copy: &RuleCopy) -
         let hint = "give the new host the same TLS settings and policies first, or add the route by hand";
         Err(ApiError::bad_request("bad-route", format!("as {to}, the route {from} {problem}")).hint(hint))
     })
+}
+
+/// A pause belongs to a name, so it is not copied.
+fn lost_pauses(before: &routes::State, copies: &[RuleCopy]) -> BTreeSet<String> {
+    let served = copies.iter().filter(|copy| before.pauses.of(&copy.to).is_none());
+    let pauses = served.filter_map(|copy| before.pauses.of(&copy.from));
+    pauses.map(|(target, _)| format!("{target} is paused, but is served at once under the new name")).collect()
+}
+
+/// A policy that excepts `old.example/hook` asks for its password at `new.example/hook`.
+fn lost_exceptions(before: &RouteTable, after: &RouteTable, copies: &[RuleCopy]) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::new();
+    for RuleCopy { from, to, .. } in copies {
+        let kept = after.exceptions(to);
+        for item in before.exceptions(from) {
+            let Exception::Requests(_, path) = item else { continue };
+            let is_kept = kept.iter().any(|it| matches!(it, Exception::Requests(_, own) if own == path));
+            if !is_kept {
+                warnings.insert(format!(
+                    "a policy excepts {item}, but not that path under the new name: add the new path to the policy's `except`"
+                ));
+            }
+        }
+    }
+    warnings
 }
 
 /// What stays behind at the old name.
