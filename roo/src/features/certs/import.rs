@@ -71,7 +71,8 @@ pub(crate) fn check(import: Import) -> Result<Checked, NotImported> {
 
 /// The fix for [`incomplete_chain`].
 pub(crate) const INCOMPLETE_CHAIN_FIX: &str = "append the issuer's certificate to the certificate file, or use fullchain.pem, \
-    and import it again. If a private root has signed the certificate directly, append that root";
+    and import it again. If a private root has signed the certificate directly, clients that trust the root \
+    already work, and appending the root ends this warning";
 
 /// A warning if `certificate` would be served without its intermediate.
 pub(crate) fn incomplete_chain(certificate: &Certificate) -> Option<String> {

@@ -110,7 +110,7 @@ impl Importer {
                         tracing::warn!(
                             file,
                             problem,
-                            "the chain is incomplete; append the issuer's certificate to the file"
+                            "the chain may be incomplete; unless the issuer is a root, append its certificate to the file"
                         );
                     }
                     serials.extend(names.into_iter().map(|name| (name, certificate.serial.clone())));

@@ -41,6 +41,11 @@ async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
             continue;
         }
         let Ok(Some(certificate)) = monitor.vault.certificate(&name).await else { continue };
+
+        // Without that URL, the issuer may be a root that all of the site's clients trust.
+        if !certificate.has_issuer_url() {
+            continue;
+        }
         let Some(message) = incomplete_chain(&certificate) else { continue };
 
         // A certificate is stored once for each of its names.
