@@ -75,11 +75,10 @@ fn error(member: &Member, now: Instant) -> Option<InstanceError> {
         Some(Cause::Status(status)) => Some(InstanceError::Status(status)),
         Some(Cause::Slow) => Some(InstanceError::Slow),
         None => {
-            let text = instance.health.as_ref().filter(|_| member.is_unhealthy())?.problem()?;
-            Some(match last_connection().filter(|failure| text.contains(&failure.text)) {
-                Some(failure) => {
-                    InstanceError::Connection(ConnectFailure { text, is_connection_refused: false, ..failure })
-                }
+            let health = instance.health.as_ref().filter(|_| member.is_unhealthy())?;
+            let text = health.problem()?;
+            Some(match health.connect_failure() {
+                Some(kind) => InstanceError::Connection(ConnectFailure { kind, text, is_connection_refused: false }),
                 None => InstanceError::HealthCheck(text),
             })
         }

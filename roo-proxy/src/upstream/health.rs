@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::address::Address;
+use super::connect_failure::ConnectFailureKind;
 
 /// The steps in which the share of an instance grows during slow start.
 pub(crate) const STEPS: u32 = 10;
@@ -33,6 +34,20 @@ pub(crate) struct Health {
     state: Mutex<State>,
 }
 
+/// Why a health check has failed.
+#[derive(Clone)]
+pub(crate) struct CheckFailure {
+    pub(crate) text: String,
+    /// Set if the check could not connect to the port that requests use.
+    pub(crate) connect_failure: Option<ConnectFailureKind>,
+}
+
+impl From<&str> for CheckFailure {
+    fn from(text: &str) -> Self {
+        Self { text: text.to_owned(), connect_failure: None }
+    }
+}
+
 #[derive(Default)]
 struct State {
     status: Status,
@@ -41,6 +56,7 @@ struct State {
     streak: u32,
     /// Why the last failed check failed.
     error: String,
+    connect_failure: Option<ConnectFailureKind>,
     slow_start_since: Option<Instant>,
 }
 
@@ -106,11 +122,12 @@ impl Health {
     }
 
     /// Records the result of a check. The first one decides alone. Returns whether the instance became unhealthy or recovered.
-    pub(crate) fn record(&self, result: Result<(), String>, (rise, fall): (u32, u32), now: Instant) -> bool {
+    pub(crate) fn record(&self, result: Result<(), CheckFailure>, (rise, fall): (u32, u32), now: Instant) -> bool {
         let mut state = self.state.lock();
         let (before, after) = (state.status, if result.is_ok() { Status::Healthy } else { Status::Unhealthy });
         if let Err(error) = result {
-            state.error = error;
+            state.error = error.text;
+            state.connect_failure = error.connect_failure;
         }
         state.streak = if before == after { 0 } else { state.streak + 1 };
         let needed = match before {
@@ -146,6 +163,11 @@ impl Health {
             }
             (_, None) => Readiness::Ready(STEPS),
         }
+    }
+
+    /// The [`CheckFailure::connect_failure`] of the last failed check.
+    pub(crate) fn connect_failure(&self) -> Option<ConnectFailureKind> {
+        self.state.lock().connect_failure.clone()
     }
 
     /// The checks that failed recently, in words. `None` if the last one passed and the instance is healthy.
@@ -201,6 +223,19 @@ mod tests {
         let after = |seconds| health.readiness(true, Some(duration), passed + Duration::from_secs(seconds));
         assert_eq!([0, 45, 89, 90, 900].map(after), [1, 5, 9, 10, 10].map(Readiness::Ready));
         assert_eq!(health.interval(duration, now), duration);
+    }
+
+    #[test]
+    fn the_last_failed_check_decides_whether_the_connection_is_the_cause() {
+        let now = Instant::now();
+        let health = health(&HealthStates::default(), false, now);
+
+        let refused = CheckFailure { text: "refused".to_owned(), connect_failure: Some(ConnectFailureKind::Refused) };
+        health.record(Err(refused), (2, 3), now);
+        assert!(matches!(health.connect_failure(), Some(ConnectFailureKind::Refused)));
+
+        health.record(Err("refused".into()), (2, 3), now);
+        assert!(health.connect_failure().is_none());
     }
 
     #[test]

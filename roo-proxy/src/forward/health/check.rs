@@ -17,7 +17,9 @@ use crate::route::policy::{Health, HealthProbe};
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::address::Address;
+use crate::upstream::connect_failure::ConnectFailure;
 use crate::upstream::connection::{ConnectError, UpstreamStream};
+use crate::upstream::health::CheckFailure;
 use crate::upstream::instance::Instance;
 use crate::worker::Worker;
 
@@ -32,13 +34,14 @@ pub(crate) async fn run(
     entry: &Entry,
     settings: &Health,
     instance: &Instance,
-) -> Result<(), String> {
+) -> Result<(), CheckFailure> {
     let deadline = Instant::now() + settings.timeout;
     let stream = open(worker, entry, settings, instance, deadline).await?;
 
     let exchange = probe(worker, entry, settings, instance, stream);
-    let timed_out = |_| format!("no response within {:?}", settings.timeout);
-    tokio::time::timeout_at(deadline, exchange).await.map_err(timed_out)?
+    let timed_out = |_| Err(format!("no response within {:?}", settings.timeout));
+    let result = tokio::time::timeout_at(deadline, exchange).await.unwrap_or_else(timed_out);
+    result.map_err(|text| CheckFailure::from(text.as_str()))
 }
 
 /// Connects to the instance. The result is recorded for the instance, unless the check has its own port.
@@ -48,7 +51,7 @@ async fn open(
     settings: &Health,
     instance: &Instance,
     deadline: Instant,
-) -> Result<UpstreamStream, String> {
+) -> Result<UpstreamStream, CheckFailure> {
     let address = match (&instance.address, settings.port) {
         (Address::Ip(address), Some(port)) => Address::Ip(SocketAddr::new(address.ip(), port)),
         (address, _) => address.clone(),
@@ -69,7 +72,10 @@ async fn open(
         entry.upstreams.begin_outage(timeout, Instant::now());
     }
 
-    connected.map_err(|error| error.to_string())
+    connected.map_err(|error| {
+        let ConnectFailure { kind, text, .. } = ConnectFailure::of(&error);
+        CheckFailure { text, connect_failure: settings.port.is_none().then_some(kind) }
+    })
 }
 
 /// Sends the check's request and evaluates the response.

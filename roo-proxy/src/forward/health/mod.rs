@@ -82,7 +82,7 @@ async fn monitor(worker: Rc<Worker>, entry: Arc<Entry>, instance: Arc<Instance>,
         metrics::health_check(route, result.is_ok());
         let is_passing = result.is_ok() && settings.port.is_none();
         if health.record(result.clone(), (settings.rise, settings.fall), Instant::now()) {
-            match result {
+            match result.map_err(|failure| failure.text) {
                 Ok(()) => tracing::info!(%route, %destination, %address, "an instance passes its health checks again"),
                 Err(cause) => {
                     tracing::warn!(%route, %destination, %address, cause, "an instance fails its health checks")

@@ -160,7 +160,7 @@ async fn verify_member(
     }
     if let Some(settings) = health {
         let result = Box::pin(check::run(worker, entry, settings, instance)).await;
-        result.map_err(|error| format!("{address}: the health check fails: {error}"))?;
+        result.map_err(|error| format!("{address}: the health check fails: {}", error.text))?;
         verified = Verified::HealthCheck;
     }
     if member.takes() { Ok(verified) } else { Err(format!("{address}: it gets no requests yet")) }
