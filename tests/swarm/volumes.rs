@@ -25,6 +25,7 @@ pub async fn forgotten_data_is_reported(fleet: &mut Fleet) -> Result<()> {
         Ok(())
     })
     .await?;
+    deploy::one_cluster(&[node], 1).await?;
     run_fix(node, "docker volume rm chosen").await?;
 
     step("data that was set aside is deleted");
@@ -43,7 +44,12 @@ async fn doctor(node: &Engine) -> Result<String> {
 
 /// Runs the command of a finding that contains `part`, and waits until that finding has ended.
 async fn run_fix(node: &Engine, part: &str) -> Result<()> {
-    let report = doctor(node).await?;
+    let report = until("doctor prints the command", async || {
+        let report = doctor(node).await?;
+        ensure!(report.contains(part), "{report}");
+        Ok(report)
+    })
+    .await?;
     let command = report.split('`').find(|text| text.contains(part)).with_context(|| report.clone())?;
     output(shell(node, command)).await?;
 
