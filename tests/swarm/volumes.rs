@@ -1,6 +1,7 @@
 //! Doctor names forgotten volumes and data that was set aside, and its commands work as printed.
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 
 use crate::deploy::{self, ROO, Trust};
 use crate::engine::Engine;
@@ -26,6 +27,7 @@ pub async fn forgotten_data_is_reported(fleet: &mut Fleet) -> Result<()> {
     })
     .await?;
     deploy::one_cluster(&[node], 1).await?;
+    is_a_docker_warning(node, "another Roo volume").await?;
     run_fix(node, "docker volume rm chosen").await?;
 
     step("data that was set aside is deleted");
@@ -40,6 +42,18 @@ async fn doctor(node: &Engine) -> Result<String> {
     let report = String::from_utf8(node.docker_command(&arguments).output().await?.stdout)?;
     ensure!(report.contains("findings"), "{report}");
     Ok(report)
+}
+
+/// Waits until the finding with `part` in its message is a warning of the check `docker`, which sends no notification.
+async fn is_a_docker_warning(node: &Engine, part: &str) -> Result<()> {
+    until("doctor warns under the check `docker`", async || {
+        let report: Value = serde_json::from_str(&doctor(node).await?)?;
+        let findings = report["findings"].as_array().context("no findings")?;
+        let finding = findings.iter().find(|it| it["message"].to_string().contains(part)).context("no such finding")?;
+        ensure!(finding["check"] == "docker" && finding["severity"] == "warning", "{finding}");
+        Ok(())
+    })
+    .await
 }
 
 /// Runs the command of a finding that contains `part`, and waits until that finding has ended.

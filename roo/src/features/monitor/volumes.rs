@@ -42,5 +42,6 @@ fn finding(node: &Node, volume: &UnusedVolume) -> Finding {
     );
     let fix =
         format!("to use that volume, {use_steps}. To delete its data instead, run `{remove_command}` on that machine");
-    Finding::new("disk", Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
+    // A warning of this check sends no notification: the volume may be an old copy that is kept on purpose.
+    Finding::new("docker", Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
 }
