@@ -67,5 +67,9 @@ async fn a_rename_warns_of_what_stays_at_the_old_name() -> Result<()> {
     for text in ["app.test:http/shop/ is paused", "a policy excepts app.test/hook"] {
         until(text, async || copy(&node.api, rename, 200, text).await).await?;
     }
-    Ok(())
+
+    let answer = node.api.call(Method::POST, &format!("/roo/v1/copy/{rename}"), "").await?;
+    ensure!(!answer.text().contains("a wider route"), "{}", answer.text());
+    run(&node, "route add *:http --respond any").await?;
+    copy(&node.api, rename, 200, "a wider route").await
 }

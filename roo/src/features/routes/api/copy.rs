@@ -9,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use roo_kv::{Entry, Key, Op, ReadLevel, Txn};
 use roo_proxy::policy::Exception;
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{HostPattern, RouteDocument, RouteTable, RuleKey};
 use serde::Deserialize;
 
 use super::policies::NewUsers;
@@ -202,7 +202,7 @@ fn lost_exceptions(before: &RouteTable, after: &RouteTable, copies: &[RuleCopy])
 /// What stays behind at the old name.
 fn rename_warnings(before: &routes::State, from: &RuleKey) -> Vec<String> {
     let mut warnings = Vec::new();
-    if before.table.document(from).is_some_and(RouteDocument::is_protected) {
+    if before.table.document(from).is_some_and(RouteDocument::is_protected) && may_have_wider_route(before, from) {
         warnings.push(format!("if a wider route takes the requests for {from}, they lose this route's protection"));
     }
 
@@ -216,6 +216,17 @@ fn rename_warnings(before: &routes::State, from: &RuleKey) -> Vec<String> {
         warnings.push(format!("route {from} belongs to the set `{set}`, whose next apply adds it again"));
     }
     warnings
+}
+
+/// The requests of a host's main route can only fall to `*`, to a wildcard, or to the host's route for all ports.
+fn may_have_wider_route(state: &routes::State, from: &RuleKey) -> bool {
+    let own = &from.origin.host;
+    let covers = |host: &HostPattern| {
+        host.is_any() || host == own || matches!(own, HostPattern::Exact(name) if host.matches(name))
+    };
+    let mut others =
+        state.rules().filter(|rule| rule.origin != from.origin && rule.origin.scheme == from.origin.scheme);
+    !from.is_root() || from.transport.is_some() || others.any(|rule| covers(&rule.origin.host))
 }
 
 async fn write(api: &RoutesApi, rights: &Rights, copies: &[RuleCopy], is_rename: bool) -> Result<(), ApiError> {
