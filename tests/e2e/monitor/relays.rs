@@ -156,7 +156,7 @@ async fn the_mesh_errors_of_a_worker_reach_the_log_the_status_and_notifications(
 async fn compose_must_publish_the_ports_of_routes() -> Result<()> {
     isolated(async {
         let context = Context::new();
-        let daemon = standalone(&context, &[(80, "0.0.0.0"), (8001, "0.0.0.0")])?;
+        let daemon = standalone(&context, &[(80, "0.0.0.0"), (8001, "127.0.0.1")])?;
         let node = start(&context, &daemon, &[]).await?;
         run(&node, "route add http://app.test:8001 --respond hello").await?;
         diagnosed(&node, &SKIP, &[]).await?;
@@ -165,6 +165,7 @@ async fn compose_must_publish_the_ports_of_routes() -> Result<()> {
         run(&node, "route add *:8001:udp 127.0.0.1:9").await?;
         let found = diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8000", "warning port 0.0.0.0:8001"]).await?;
         ensure!(advice(&found, "port").contains("0.0.0.0:8000:8000/tcp"), "{found}");
+        ensure!(advice(&found, "port").contains("write 127.0.0.1"), "{found}");
         Ok(())
     })
     .await

@@ -142,7 +142,8 @@ fn publish_fix(publication: &Publication, listener: &str, public_port: u16, port
     if !publication.is_task() {
         // Without the address, Docker would also publish it on IPv6, and might hide those clients.
         return format!(
-            "add \"0.0.0.0:{public_port}:{port}/{protocol}\" to the container's `ports`, and run `docker compose up -d`"
+            "add \"0.0.0.0:{public_port}:{port}/{protocol}\" to the container's `ports`, and run `docker compose up -d`; \
+             if only other containers need the port, write 127.0.0.1 instead of 0.0.0.0"
         );
     }
 
