@@ -42,6 +42,10 @@ def escape_asks_before_it_discards_edits(page):
     page.keyboard.press("Enter")
     expect(page.get_by_label("Host and path")).to_have_value("www.test:http")
     page.keyboard.press("Escape")
+    expect(button(page, "Discard")).to_be_visible()
+    page.get_by_label("Host and path").fill("other.test:http")
+    expect(button(page, "Discard")).to_have_count(0)
+    page.keyboard.press("Escape")
     button(page, "Discard").click()
     expect(page.get_by_role("dialog")).to_have_count(0)
 

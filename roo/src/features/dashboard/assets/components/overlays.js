@@ -50,6 +50,7 @@ export function openForm({ title, action, isDestructive, fields, footer, hasEdit
   const onsubmit = onSubmit(async () => {
     if (isBusy) return;
     [isBusy, error] = [true, null];
+    isAsking = false;
     const form = dialog;
     try {
       if ((await submit()) === false) return;
@@ -64,6 +65,7 @@ export function openForm({ title, action, isDestructive, fields, footer, hasEdit
   const recordInput = () => {
     error = null;
     hasInput = true;
+    isAsking = false;
   };
   const keepEditing = () => {
     isAsking = false;
