@@ -16,14 +16,16 @@ jobs:
     # The tests use Debian 12's packages, and start Docker daemons in network namespaces.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --volume /tmp
+      options: --privileged --init --volume /tmp --volume /lib/modules:/lib/modules:ro
     steps:
       - uses: actions/checkout@v5
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: apt-get update && apt-get install -y docker.io && rustup component add clippy rustfmt
+      - run: apt-get update && apt-get install -y docker.io kmod && rustup component add clippy rustfmt
+      # The runner does not load this module. Without it, Swarm cannot create docker_gwbridge, and its tasks do not start.
+      - run: modprobe br_netfilter
       # A cgroup that has processes cannot pass its controllers on to the cgroups of a nested Docker daemon.
       - name: Enable nested cgroups
         run: |
