@@ -19,13 +19,14 @@ if ! may_skip || available "the shell scripts' linter" shellcheck; then
   count=$((count + 1))
 fi
 
-if ! may_skip || available "the Python linter" python; then
+if ! may_skip || available "the Python linter and type check" python; then
   "$tools/python/bin/ruff" check --no-cache --quiet tests
   "$tools/python/bin/ruff" format --no-cache --quiet --check tests
   "$tools/python/bin/python" -B -m doctest tests/bench/network/verdict.py
   "$tools/python/bin/ruff" check --no-cache --quiet --config tests/ruff.toml misc/*.py
   "$tools/python/bin/ruff" format --no-cache --quiet --check --config tests/ruff.toml misc/*.py
-  count=$((count + 5))
+  "$tools/python/bin/python" -m mypy --strict --cache-dir=/dev/null misc/*.py
+  count=$((count + 6))
 fi
 
 # These come from conda-forge, which misc/install.sh uses only if micromamba is there.
