@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use http::HeaderName;
 
 use super::Entry;
+use super::entry::OwnCacheControl;
 use super::exceptions::Lifted;
 use super::index::Index;
 use super::policies::NamedPolicies;
@@ -103,6 +104,7 @@ impl Rules {
             if names != rule.entry.foreign_identity {
                 let mut entry = Entry::new(rule.key(), rule.entry.route.clone(), Some(&rule.entry));
                 entry.foreign_identity = names;
+                entry.own_cache_control = rule.entry.own_cache_control;
                 let entry = entry.with_derived(rule.entry.derived_routes());
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
@@ -222,6 +224,7 @@ impl Draft<'_> {
             changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
         }
 
+        let own_cache_control = OwnCacheControl::of(&self.route);
         let (served, written) = match changed {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
@@ -229,8 +232,18 @@ impl Draft<'_> {
         let derived = (lifted, derived);
         let is_same = |entry: &Entry| std::ptr::eq(&entry.route, &*served) || entry.route == *served;
         let entry = match self.previous.map(|rule| &rule.entry) {
-            Some(entry) if is_same(entry) && entry.derived_routes() == derived => entry.clone(),
-            previous => Arc::new(Entry::new(self.key, served.into_owned(), previous).with_derived(derived)),
+            Some(entry)
+                if is_same(entry)
+                    && entry.own_cache_control == own_cache_control
+                    && entry.derived_routes() == derived =>
+            {
+                entry.clone()
+            }
+            previous => {
+                let mut entry = Entry::new(self.key, served.into_owned(), previous);
+                entry.own_cache_control = own_cache_control;
+                Arc::new(entry.with_derived(derived))
+            }
         };
         Rule { entry, written }
     }

@@ -92,6 +92,9 @@ async fn a_response_is_private_if_a_stranger_would_not_get_it() -> Result<()> {
     }
     assert_eq!(count.load(Ordering::SeqCst), 1);
     assert_eq!(get_from("127.0.0.2", node.http, "cached.test").await?.header("cache-control"), PUBLIC);
+
+    run(&node, "policy add cacheable --hosts cached.test --response-header Cache-Control:max-age=60").await?;
+    assert_cache_control(&get(&node, "cached.test", "/", &[FROM_LAN]).await?, PRIVATE, "a policy's Cache-Control");
     Ok(())
 }
 

@@ -21,9 +21,9 @@ const SURROGATE_CONTROL: HeaderName = HeaderName::from_static("surrogate-control
 struct PrivateResponse {
     /// Otherwise only some requests are private: those with an optional certificate, or from an excepted network.
     is_always_private: bool,
-    /// Whether `headers.response` sets or adds `Cache-Control`.
+    /// Whether the route's own `headers.response` sets or adds `Cache-Control`.
     sets_cache_control: bool,
-    /// The `Cache-Control` in `headers.response.default`.
+    /// The `Cache-Control` in the route's own `headers.response.default`.
     own_default: Option<HeaderValue>,
     has_configured_proxies: bool,
 }
@@ -37,11 +37,11 @@ pub(super) fn compile(entry: &Entry, config: &Config) -> Option<Box<dyn Policy>>
         return None;
     }
 
-    let defaults = route.get(keys::RESPONSE_HEADER_DEFAULTS);
+    let default = route.get(keys::RESPONSE_HEADER_DEFAULTS).into_iter().find(|(name, _)| *name == CACHE_CONTROL);
     Some(Box::new(PrivateResponse {
         is_always_private,
-        sets_cache_control: sets_header(entry, &CACHE_CONTROL),
-        own_default: defaults.into_iter().find(|(name, _)| *name == CACHE_CONTROL).map(|(_, value)| value),
+        sets_cache_control: entry.own_cache_control.is_set,
+        own_default: default.filter(|_| entry.own_cache_control.has_default).map(|(_, value)| value),
         has_configured_proxies: !config.trusted_proxies.is_empty(),
     }))
 }
