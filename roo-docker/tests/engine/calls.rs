@@ -41,9 +41,10 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
     for path in &paths {
         assert!(documented.iter().any(|pattern| fits(pattern, path)), "{path} is not in docs/reference/docker.md");
     }
-    // Only a task that looks for its peers asks for these. The swarm tests run that behind the manual's proxy.
-    let is_for_peers = |path: &str| ["/networks/", "/nodes/", "/services/"].iter().any(|start| path.starts_with(start));
-    for pattern in documented.iter().filter(|it| !is_for_peers(it)) {
+    // Only Roo in a container asks for these, to find its peers and volumes. The swarm tests run it behind the manual's proxy.
+    let needs_container =
+        |path: &str| ["/networks/", "/nodes/", "/services/", "/volumes"].iter().any(|start| path.starts_with(start));
+    for pattern in documented.iter().filter(|it| !needs_container(it)) {
         assert!(
             paths.iter().any(|path| fits(pattern, path)),
             "{pattern} of docs/reference/docker.md was never asked for"
