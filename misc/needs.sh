@@ -72,6 +72,7 @@ remedy() {
     root) is_privileged || echo "$privileges" ;;
     namespaces) [ "${ROO_TEST_NETWORK:-}" != host ] || echo "${sudo:+allow user namespaces, or }$privileges" ;;
     host-mounts) ! misc/isolate.sh grep -qE '[0-9a-f]{64}/[^ ]+ /etc/' /proc/self/mountinfo || echo "$privileges" ;;
+    local-tmp) [[ ! $(stat -f -c %T "${TMPDIR:-/tmp}") =~ fuse|nfs|v9fs ]] || echo "set TMPDIR to a directory on a local file system, such as ext4" ;;
     ipv6) misc/isolate.sh grep -qsw lo /proc/net/if_inet6 || echo "enable IPv6 on loopback; in Docker, pass --sysctl net.ipv6.conf.all.disable_ipv6=0" ;;
     docker) docker version >/dev/null 2>&1 || echo "$apt docker.io, start Docker, and give $(id -un) access to its socket" ;;
     grpcio) has_module grpc || echo "$apt python3-grpcio" ;;
