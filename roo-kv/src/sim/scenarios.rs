@@ -8,6 +8,7 @@
 mod narrow_link;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
@@ -220,7 +221,16 @@ fn a_new_node_that_gets_the_cluster_id_before_it_is_added_asks_to_join_again() {
         });
         scene.pass(3000);
         scene.world.hosts.iter_mut().for_each(|host| host.frozen = false);
-        scene.until("the new node is a member", |scene| scene.ask(new, |node| !node.raft.members().is_empty()));
+
+        // The world restarts excluded nodes at random, also one that is about to be added.
+        scene.until("the new node is a member", |scene| {
+            let is_member = scene.world.hosts[new].ask(|node| {
+                assert!(!node.member_state.was_removed.load(Ordering::Relaxed), "the node waits for a restart");
+                assert!(!matches!(node.lifecycle.status.borrow().phase, Phase::Failed { .. }));
+                !node.raft.members().is_empty()
+            });
+            is_member == Some(true)
+        });
     });
 }
 
