@@ -40,12 +40,12 @@ async fn an_open_route_to_a_protected_destination() -> Result<()> {
     write(&node, "app.test:http", with_password(APP), "").await?;
 
     for (rule, route, expected) in [
+        ("lan.test:http", json!({ "to": APP, "allow_clients": [LAN] }), ""),
         ("www.test:http", json!({ "to": APP }), SECOND_NAME),
         ("app.test:https", json!({ "to": APP }), SECOND_NAME),
         ("*.any.test:http", json!({ "to": "http://localhost:3000" }), SECOND_NAME),
         ("path.test:http/api/", json!({ "to": APP, "deny_clients": [LAN] }), SECOND_NAME),
         ("meant.test:http", json!({ "to": APP, "auth": "none" }), ""),
-        ("lan.test:http", json!({ "to": APP, "allow_clients": [LAN] }), ""),
         ("other.test:http", json!({ "to": OTHER }), ""),
         ("twin.test:http", json!({ "to": OTHER }), ""),
         ("other.test:http/admin/", with_password(OTHER), "twin.test:http is open"),
