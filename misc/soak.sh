@@ -76,7 +76,7 @@ beside() {
 
 # Each earlier release beside the current binary, or only the commits in ROO_RELEASES (separated by spaces or commas).
 released() {
-  local commits commit selected=${ROO_RELEASES:-8c5efe6 4b42354 407ebbe1 e8466bc0 874dbade d9457f92 d56c19d6 db117f2e c35e6ec1}
+  local commits commit selected=${ROO_RELEASES:-8c5efe6 4b42354 407ebbe1 e8466bc0 874dbade d9457f92 d56c19d6 db117f2e c35e6ec1 70af5936}
   read -ra commits <<<"${selected//,/ }"
   for commit in "${commits[@]}"; do
     case $commit in
@@ -89,8 +89,8 @@ released() {
 
 # The package under systemd and the image on a current Docker, each upgraded from the last release.
 shipped() {
-  local old=$PWD/target/released/c35e6ec1
-  build_release c35e6ec1 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
+  local old=$PWD/target/released/70af5936
+  build_release 70af5936 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.

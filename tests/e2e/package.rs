@@ -99,6 +99,24 @@ async fn a_new_installation_opens_the_raft_port_only_with_peers() -> Result<()> 
     succeed(command.current_dir(context.dir()).kill_on_drop(true)).await.map(drop)
 }
 
+#[tokio::test]
+async fn the_debian_package_compares_versions_as_numbers() -> Result<()> {
+    const WITH_STUBS: &str = r#"getent() { :; }; systemctl() { :; }; kill() { :; }; . "$0""#;
+    let postinst = concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/deb/postinst");
+    let context = Context::new();
+    let root = context.path("root");
+    std::fs::create_dir_all(root.join("run/systemd/system"))?;
+
+    for (earlier, needs_restart) in [("0.3.0", true), ("0.9.0", false), ("0.10.0+git20270102000000", false)] {
+        let mut command = Command::new("sh");
+        command.args(["-c", WITH_STUBS, postinst, "configure", earlier]).env("DPKG_ROOT", &root);
+
+        let printed = succeed(&mut command).await?;
+        ensure!(printed.contains("systemctl restart roo") == needs_restart, "{earlier}: {printed}");
+    }
+    Ok(())
+}
+
 /// The unit's command, environment and system call filter, with its paths below `root` and its listeners on loopback.
 fn unit_command(root: &Path, unit_file: &Path, [http, https, api]: [SocketAddr; 3]) -> Result<Command> {
     let below_root = |text: &str| text.strip_prefix('/').map_or_else(|| text.into(), |path| root.join(path));
