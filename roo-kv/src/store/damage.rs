@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::data_dir::{SNAPSHOTS, WAL, io_fault};
-use crate::disk::Disk;
+use crate::disk::{Disk, RealDisk};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::{Errand, Identity};
 use crate::raft::LogStore;
@@ -20,6 +20,19 @@ use crate::wal::{self, Driver, Watermark, salvage};
 
 /// The operator creates this file to start a single node with what is left. It counts for one start.
 const ACCEPT_LOSS: &str = "accept-data-loss";
+
+/// Whether a data directory names a member other than its own node. It only reads, so the node may be running.
+#[must_use]
+pub fn has_other_members(data_dir: &Path) -> bool {
+    let watermark = Watermark::read(&RealDisk, &data_dir.join(WAL));
+    let book = AddressBook::load(Arc::new(RealDisk), data_dir);
+    names_peers(watermark, &book)
+}
+
+/// The address book also lists former members, so it counts only if the watermark has no answer.
+fn names_peers(watermark: Option<Watermark>, book: &AddressBook) -> bool {
+    watermark.and_then(|it| it.has_peers).unwrap_or_else(|| !book.addresses().is_empty())
+}
 
 /// The parts of a data directory that its log is checked against.
 pub(crate) struct LogCheck<'a> {
@@ -42,7 +55,7 @@ impl LogCheck<'_> {
 
         let files = disk.list(self.dir).map_err(unusable)?;
         let watermark = Watermark::read(disk, &wal);
-        let has_peers = watermark.and_then(|it| it.has_peers).unwrap_or_else(|| !self.book.addresses().is_empty());
+        let has_peers = names_peers(watermark, self.book);
 
         if self.identity.errand() == Some(Errand::Rescue) {
             salvage::clear_marker(disk, &wal).map_err(unusable)?;

@@ -53,6 +53,7 @@ fn raft_listens_on_ipv6_if_the_peers_connect_over_it() {
 
 #[test]
 fn raft_that_needs_peers_leaves_loopback_with_any_setting_of_a_cluster() {
+    let no_data = [("data-dir", "/nonexistent")];
     for (variable, expected) in [
         (("ROO_PEERS", ""), "127.0.0.1:6300"),
         (("ROO_PEERS", "10.0.0.2"), "0.0.0.0:6300"),
@@ -62,7 +63,7 @@ fn raft_that_needs_peers_leaves_loopback_with_any_setting_of_a_cluster() {
         (("ROO_ADVERTISE", "10.0.0.1"), "0.0.0.0:6300"),
         (("ROO_RAFT", ":7"), "0.0.0.0:7"),
     ] {
-        let config = resolve(&[], &[("ROO_RAFT_NEEDS_PEERS", "true"), variable], &[]).expect("valid");
+        let config = resolve(&no_data, &[("ROO_RAFT_NEEDS_PEERS", "true"), variable], &[]).expect("valid");
         assert_eq!(config.raft.to_string(), expected, "{variable:?}");
     }
 }

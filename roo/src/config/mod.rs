@@ -240,7 +240,8 @@ impl Config {
             reader.read(name, parse).filter(|given| !given.is_empty()).unwrap_or_else(|| reader.default(name, parse))
         });
         let api = reader.value("api", |text| address::listen(text, ip));
-        let raft_ip = if is_raft_local(reader) {
+        let data_dir = reader.value("data-dir", |text| Ok(PathBuf::from(text)));
+        let raft_ip = if is_raft_local(reader, &data_dir) {
             Ipv4Addr::LOCALHOST.into()
         } else if is_ipv6_cluster(reader) {
             proxy_ip
@@ -257,7 +258,7 @@ impl Config {
         warnings.extend(secret.as_ref().and_then(|given| given.verbatim.clone()));
         let (trace, otlp) = otlp::read(reader, &mut warnings);
         Self {
-            data_dir: reader.value("data-dir", |text| Ok(PathBuf::from(text))),
+            data_dir,
             http,
             https,
             api,
@@ -370,11 +371,12 @@ fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) 
     port
 }
 
-/// Whether `--raft-needs-peers` applies: no setting says that other nodes will connect.
-fn is_raft_local(reader: &mut Reader<'_>) -> bool {
+/// Whether `--raft-needs-peers` applies: neither a setting nor the stored data says that other nodes will connect.
+fn is_raft_local(reader: &mut Reader<'_>, data_dir: &Path) -> bool {
     let cluster_settings = ["peers", "dns", "service", "advertise", "raft"];
     reader.value("raft-needs-peers", boolean)
         && cluster_settings.iter().all(|name| matches!(reader.sources.find(name), Ok(None)))
+        && !roo_kv::has_other_members(data_dir)
 }
 
 /// Whether the other nodes will connect over IPv6: `--advertise` is such an address, or all of `--peers` are.

@@ -62,6 +62,12 @@ start node1
 [ "$(open_ports node1)" = "80 443" ]
 eventually cli node1 kv put greeting hello
 
+echo "a single node's data does not open the Raft port"
+kill "$!"
+wait "$!"
+start node1
+[ "$(open_ports node1)" = "80 443" ]
+
 echo "a second node joins"
 cli node1 secret show >roo.secret
 kill "$!"
@@ -77,3 +83,11 @@ export ROO_SECRET_FILE=$PWD/roo.secret
 [ "$(eventually cli node2 kv get greeting)" = hello ]
 eventually cli node2 kv put greeting again
 [[ $(eventually cli node2 node ls) == *10.0.0.1:6300* ]]
+
+echo "a member that loses ROO_PEERS stays in its cluster"
+kill "$!"
+wait "$!"
+sed -i '/^ROO_PEERS=/d' node2/etc/default/roo
+start node2
+[ "$(open_ports node2)" = "80 443 6300" ]
+eventually cli node2 kv put greeting back
