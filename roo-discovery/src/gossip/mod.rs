@@ -44,6 +44,7 @@ use self::members::{MemberCounts, Members, Millis};
 use self::message::{Frame, MEMBER_BYTES_MAX, Message};
 use self::view::{Update, View};
 use crate::RecordId;
+use crate::log_throttle::LogThrottle;
 use crate::registry::Registry;
 
 /// The TTL of learned records in the registry. [`View`] ends them sooner.
@@ -62,7 +63,7 @@ pub struct Gossip {
     own_host: RecordId,
     started: Instant,
     state: Mutex<(Members, View)>,
-    warned: Mutex<Option<Instant>>,
+    warnings: LogThrottle,
     /// The addresses at which members were seen that did not name them. Each is reported once.
     translated: Mutex<BTreeSet<IpAddr>>,
 }
@@ -108,7 +109,7 @@ impl Gossip {
                 Members::new(rng, identity, address, ttl_ms, config.requires_tls),
                 View::new(is_local_source),
             )),
-            warned: Mutex::default(),
+            warnings: LogThrottle::new(WARNING_INTERVAL),
             translated: Mutex::default(),
         })
     }
@@ -223,12 +224,10 @@ impl Gossip {
     }
 
     fn warn(&self, problem: String) {
-        let mut warned = self.warned.lock();
-        if warned.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
-            tracing::debug!("{problem}");
-        } else {
-            *warned = Some(Instant::now());
+        if self.warnings.allows() {
             tracing::warn!("{problem}");
+        } else {
+            tracing::debug!("{problem}");
         }
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, timeout};
 use self::envelope::{Kind, Message};
 use self::relay::Relay;
 use super::LocalHost;
+use crate::log_throttle::LogThrottle;
 use crate::registry::Registry;
 use crate::setup::Setup;
 use crate::{HostRecord, RecordId, Source};
@@ -77,7 +78,8 @@ impl Nats {
             Ok(messages) => messages,
             Err(error) => return tracing::error!(%error, "cannot subscribe to --nats-subject"),
         };
-        let mut bus = Bus { client, connected, subject, registry, ttl, local, relay, warned: None };
+        let warnings = LogThrottle::new(WARNING_INTERVAL);
+        let mut bus = Bus { client, connected, subject, registry, ttl, local, relay, warnings };
         shutdown.run_until_cancelled(bus.run(messages, keep_alive)).await;
         if !handover.is_cancelled() {
             // Without the goodbye, the host expires.
@@ -94,7 +96,7 @@ struct Bus {
     ttl: Duration,
     local: Option<watch::Receiver<Arc<HostRecord>>>,
     relay: Option<Relay>,
-    warned: Option<Instant>,
+    warnings: LogThrottle,
 }
 
 impl Bus {
@@ -139,9 +141,8 @@ impl Bus {
         let result = if outcome.is_ok() { "ok" } else { "rejected" };
         metrics::counter!("roo_nats_messages_total", "result" => result).increment(1);
         if let Err(error) = outcome
-            && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
+            && self.warnings.allows()
         {
-            self.warned = Some(Instant::now());
             tracing::warn!(subject = self.subject, error, "rejected a message from NATS");
         }
     }
