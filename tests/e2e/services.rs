@@ -115,6 +115,19 @@ async fn gets_nothing(nodes: &[Node], who: &str) -> Result<()> {
     Ok(())
 }
 
+/// Keeps `shop/short` alive through `registrar` until `observer` lists it beside `shop/long`.
+async fn keep_alive_until_listed(registrar: &Node, observer: &Node, short: &Value) -> Result<()> {
+    until("the node knows both instances", async || {
+        registrar.register("shop/short", short.clone()).await?;
+
+        let instances = observer.instances("shop").await?;
+        let ids: Vec<_> = instances.iter().filter_map(|instance| instance["id"].as_str()).collect();
+        ensure!(ids == ["long", "short"], "{ids:?}");
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test]
 async fn who_is_not_kept_alive_disappears_on_all_nodes() -> Result<()> {
     let context = Context::new();
@@ -122,10 +135,10 @@ async fn who_is_not_kept_alive_disappears_on_all_nodes() -> Result<()> {
     let upstream = Upstream::saying("here").await?;
     routed(&cluster.nodes, "shop.localhost", "http://shop.service.roo").await?;
     let short = json!({ "address": upstream.address, "ttl": "2s" });
-    cluster.nodes[0].register("shop/short", short).await?;
+    cluster.nodes[0].register("shop/short", short.clone()).await?;
     cluster.nodes[0].register("shop/long", json!({ "address": upstream.address, "ttl": 3600 })).await?;
     for node in &cluster.nodes {
-        node.knows("shop", &["long", "short"]).await?;
+        keep_alive_until_listed(&cluster.nodes[0], node, &short).await?;
     }
     for node in &cluster.nodes {
         node.knows("shop", &["long"]).await?;
@@ -134,8 +147,8 @@ async fn who_is_not_kept_alive_disappears_on_all_nodes() -> Result<()> {
     }
     // It may come back as if it had never been there.
     let again = json!({ "address": upstream.address, "ttl": "5s" });
-    cluster.nodes[1].register("shop/short", again).await?;
-    cluster.nodes[1].knows("shop", &["long", "short"]).await?;
+    cluster.nodes[1].register("shop/short", again.clone()).await?;
+    keep_alive_until_listed(&cluster.nodes[1], &cluster.nodes[1], &again).await?;
 
     // With the leader gone, leases go on and end on the others.
     let leader = cluster.leader().await?;
