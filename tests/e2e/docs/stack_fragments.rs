@@ -1,8 +1,17 @@
 //! Checks the fragments of stack files in the manual.
 
 use super::repository::{files, read};
-use crate::support::page::blocks;
+use crate::support::page::{Block, blocks};
 use crate::support::{Result, ensure};
+
+/// Whether a block sets up the service `roo`, and the text since the last heading or block names no `docker compose`.
+fn extends_the_stack(page: &str, block: &Block) -> bool {
+    let before: Vec<&str> = page.lines().take(block.line - 1).collect();
+    let mut introduction = before.iter().rev().take_while(|line| !line.starts_with('#') && !line.starts_with("```"));
+    let is_for_compose = introduction.any(|line| line.contains("docker compose"));
+
+    block.body.contains("services:\n") && block.body.contains("\n  roo:\n") && !is_for_compose
+}
 
 /// `docker stack deploy` refuses to merge files of different versions.
 #[test]
@@ -10,7 +19,8 @@ fn files_that_extend_the_stack_have_its_version() -> Result<()> {
     let stack = read("roo-docker-compose.yml")?;
     let version = stack.lines().find(|line| line.starts_with("version:"));
     for page in files("docs")? {
-        for block in blocks(&read(&page)?)?.iter().filter(|block| block.body.contains("services:\n  roo:\n")) {
+        let text = read(&page)?;
+        for block in blocks(&text)?.iter().filter(|block| extends_the_stack(&text, block)) {
             ensure!(block.body.lines().any(|line| Some(line) == version), "{page}:{} lacks {version:?}", block.line);
         }
     }
