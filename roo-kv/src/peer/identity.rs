@@ -1,5 +1,7 @@
 //! Who this node is, and where it stands towards a cluster: what it has promised must survive a crash.
 
+mod rescues;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::rescues::{RescueRecord, RescuesForm};
 use crate::disk::{Disk, RealDisk, atomic_file};
 use crate::raft::Position;
 use crate::runtime::{random, wall_clock_ms};
-use crate::types::appended;
 use crate::types::error::StartError;
 use crate::types::id::{ClusterId, NodeId};
 use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
@@ -21,9 +23,6 @@ const STANDING_VERSION: u8 = 2;
 /// version that it does not know.
 const NODE_FILE: &str = "node";
 const STANDING_FILE: &str = "cluster";
-/// A list of [`RescueRecord`]s. Releases up to 0.8.0 neither write nor read it.
-const RESCUES_FILE: &str = "rescues";
-const RESCUES_VERSION: u8 = 1;
 
 /// Clusters that were rescued on the way to the present one and are remembered.
 const FORMER_MAX: usize = 64;
@@ -63,41 +62,6 @@ pub(crate) enum Errand {
     Rescue,
     /// Forget log and state, which hold nothing that anybody would miss, and be free.
     Reset,
-}
-
-/// A rescue on the way to the present cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RescueRecord {
-    /// The cluster that was rescued.
-    pub(crate) former: ClusterId,
-    /// The node on which the rescue was run.
-    pub(crate) node: NodeId,
-    /// When it was run, in milliseconds since 1970.
-    pub(crate) at: u64,
-    /// How much of the former cluster's history the node had. Unknown if a release up to 0.9.0 ran the rescue.
-    #[serde(skip)]
-    pub(crate) position: Option<Position>,
-}
-
-/// A list of rescues in a file or a message. The positions follow the list, where releases up to 0.9.0 ignore them.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RescuesForm {
-    records: Vec<RescueRecord>,
-    #[serde(deserialize_with = "appended::or_default")]
-    positions: BTreeMap<ClusterId, Position>,
-}
-
-impl RescuesForm {
-    pub(crate) fn new(records: &[RescueRecord]) -> Self {
-        let positions = records.iter().filter_map(|rescue| Some((rescue.former, rescue.position?))).collect();
-        Self { records: records.to_vec(), positions }
-    }
-
-    pub(crate) fn records(&self) -> impl Iterator<Item = RescueRecord> {
-        self.records
-            .iter()
-            .map(|rescue| RescueRecord { position: self.positions.get(&rescue.former).copied(), ..*rescue })
-    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -161,18 +125,14 @@ impl Identity {
         let path = dir.join(STANDING_FILE);
         let record: Record =
             atomic_file::read(&*disk, &path, STANDING_VERSION).map_err(|e| unusable(&path, e))?.unwrap_or_default();
-        let rescues: Option<RescuesForm> = atomic_file::read(&*disk, &dir.join(RESCUES_FILE), RESCUES_VERSION)
-            .unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot read the file `rescues` in the data directory; continuing without it");
-                None
-            });
+        let rescues = rescues::load(&*disk, dir);
         let identity = Self {
             node: NodeId(node),
             disk,
             path,
             marked_level: AtomicU8::new(level),
             record: Mutex::new(record),
-            rescues: Mutex::new(rescues.iter().flat_map(RescuesForm::records).collect()),
+            rescues: Mutex::new(rescues),
             changing: Mutex::new(()),
             joining: Mutex::new(None),
         };
@@ -338,37 +298,6 @@ impl Identity {
             let news: Vec<ClusterId> = clusters.iter().filter(news).copied().collect();
             (!news.is_empty()).then(|| Record { former: newest(&record.former, &news), ..record.clone() })
         })?;
-        Ok(())
-    }
-
-    /// The rescues that led to the present cluster, as far as they were recorded.
-    pub(crate) fn rescues(&self) -> Vec<RescueRecord> {
-        let mut rescues = self.rescues.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // A crash may have ended a rescue of the present cluster before it took effect.
-        let own = self.cluster();
-        rescues.retain(|rescue| Some(rescue.former) != own);
-        rescues
-    }
-
-    /// Whether one of these rescues is unknown to this node.
-    pub(crate) fn lacks_rescues(&self, rescues: &[RescueRecord]) -> bool {
-        let known = self.rescues();
-        rescues.iter().any(|rescue| known.iter().all(|known| known.former != rescue.former))
-    }
-
-    /// Saves the rescues that are unknown to this node. Blocks on the disk.
-    pub(crate) fn learn_rescues(&self, rescues: &[RescueRecord]) -> io::Result<()> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut all = self.rescues();
-        all.extend(rescues.iter().filter(|rescue| self.lacks_rescues(&[**rescue])));
-        all.drain(..all.len().saturating_sub(FORMER_MAX));
-        atomic_file::write(
-            &*self.disk,
-            &self.path.with_file_name(RESCUES_FILE),
-            RESCUES_VERSION,
-            &RescuesForm::new(&all),
-        )?;
-        *self.rescues.lock().unwrap_or_else(PoisonError::into_inner) = all;
         Ok(())
     }
 
