@@ -73,6 +73,15 @@ impl RaftHandle {
         metrics.state == ServerState::Leader && (alone || acknowledged())
     }
 
+    /// Turns the leader's heartbeat timer on or off. Without other members, the timer would only wake an idle node.
+    pub(crate) fn set_heartbeats(&self, is_enabled: bool) {
+        let config = self.raft.runtime_config();
+        // Each call of the setter wakes Raft.
+        if config.is_heartbeat_enabled() != is_enabled {
+            config.heartbeat(is_enabled);
+        }
+    }
+
     /// The commit index, once a quorum has confirmed that this node still leads. That takes up to two round trips.
     pub(crate) async fn confirmed_index(&self) -> Option<u64> {
         let read_index = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(QUORUM_SILENCE_MAX);

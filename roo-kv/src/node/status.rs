@@ -46,6 +46,10 @@ fn refill() -> Wait {
     )
 }
 
+fn has_peers(status: &Status) -> bool {
+    status.members.iter().any(|member| member.id != status.node_id)
+}
+
 /// The only writer of the published [`Status`].
 pub(crate) struct StatusReporter {
     raft: RaftHandle,
@@ -95,6 +99,7 @@ impl StatusReporter {
 
             // Among others a node has more to do while its disk is at work, or hangs: it sends entries, or passes writes on.
             self.log.let_block(now.members.len() == 1);
+            self.raft.set_heartbeats(has_peers(&now));
             self.quorum.observe(&now);
             self.note_peers(&now);
             self.require_current(&mut now);
@@ -111,7 +116,7 @@ impl StatusReporter {
                 // It never ends before this task does.
                 _ = progress.changed() => {}
                 _ = reads.changed() => {}
-                () = tokio::time::sleep(STATUS_PAUSE) => {}
+                () = self.lifecycle.pause(STATUS_PAUSE) => {}
             }
             tokio::time::sleep_until(described + STATUS_PAUSE_MIN).await;
         }
@@ -120,8 +125,7 @@ impl StatusReporter {
     /// Records whether another node could refill this one. A damaged log may hold an outdated membership.
     fn note_peers(&self, status: &Status) {
         if !status.members.is_empty() && !self.log.is_damaged() {
-            let has_peers = status.members.iter().any(|member| member.id != status.node_id);
-            self.log.watermark().update(|watermark| watermark.has_peers = Some(has_peers));
+            self.log.watermark().update(|watermark| watermark.has_peers = Some(has_peers(status)));
         }
     }
 

@@ -5,6 +5,7 @@
 //! inject a single fault of the links, and must fail when the defence against that fault is turned off.
 #![allow(clippy::unwrap_used)]
 
+mod heartbeats;
 mod narrow_link;
 
 use std::sync::Arc;
