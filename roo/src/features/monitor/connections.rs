@@ -40,7 +40,7 @@ async fn resolve_streams(monitor: &Monitor) {
 
 pub(super) async fn connect_to_idle(monitor: Arc<Monitor>) {
     loop {
-        tokio::time::sleep(IDLE_INTERVAL).await;
+        crate::task::tick(IDLE_INTERVAL).await;
         monitor.control.connect_to_idle_instances(IDLE_AFTER).await;
     }
 }

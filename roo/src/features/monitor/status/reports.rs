@@ -38,7 +38,7 @@ pub(super) async fn ask(store: &Store, nodes: &[NodeId], rules: &[Arc<str>]) -> 
 /// restart, and failures that were over would count again. Never returns.
 pub(crate) async fn learn_from_other_nodes(monitor: Arc<Monitor>) {
     loop {
-        tokio::time::sleep(LEARN_INTERVAL).await;
+        crate::task::tick(LEARN_INTERVAL).await;
         let nodes = Node::all(&monitor.store.status()).into_iter().filter(|node| node.is_reachable);
         let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
         if nodes.len() < 2 {
