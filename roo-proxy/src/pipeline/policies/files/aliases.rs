@@ -28,6 +28,11 @@ impl Search<'_> {
         task(rules, MatchInput::new(self.request, &|| self.client))
     }
 
+    /// Whether a request could bypass the guard of another rule of the origin.
+    pub(super) fn has_guards(&self) -> bool {
+        self.with_rules(|rules, _| Some(rules.index().has_guards())) == Some(true)
+    }
+
     /// Runs `list` if any rule of the origin has a guard.
     pub(super) fn check(&self, list: impl FnOnce(&Aliases<'_>) -> Option<usize>) -> BypassedRule {
         self.with_rules(|rules, facts| {

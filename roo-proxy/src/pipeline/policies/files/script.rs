@@ -128,7 +128,9 @@ impl Scripts {
             return Err(&NOT_FOUND);
         }
         let named = (role == Role::Requested).then(|| String::from_utf8_lossy(&path_info));
-        if let Some(rule) = self.bypassed_rule(search, file, named.as_deref()).await {
+        if search.has_guards()
+            && let Some(rule) = self.bypassed_rule(search, file, named.as_deref()).await
+        {
             return Ok(Found::Guarded(rule));
         }
 

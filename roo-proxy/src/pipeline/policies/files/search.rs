@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::HeaderName;
 use http::header::ACCEPT;
 
-use super::disk::Kind;
+use super::disk::{FileLookup, Kind};
 use super::order::Role;
 use super::response::Representation;
 use super::script::{ScriptCall, ScriptLookup};
@@ -107,10 +107,16 @@ impl<'a> Search<'a> {
         };
 
         let mut is_script_missing = false;
+        let mut is_path_missing = false;
         for step in &files.steps {
             if step.is_added && is_script_missing {
                 break;
             }
+            // Without `/posts/7`, there is no `/posts/7/index.php`.
+            if step.role == Role::Index && is_path_missing {
+                continue;
+            }
+
             match (step.candidate(path), &files.scripts, source) {
                 (Some(file), Some(scripts), _) if step.is_script() && step.role != Role::NotFound => {
                     if let Some(found) = Box::pin(scripts.by_step(self, step, &file)).await? {
@@ -118,8 +124,9 @@ impl<'a> Search<'a> {
                     }
                 }
                 (Some(file), _, Some(own)) => match self.open(own, step.role, &file).await {
-                    Ok(Some(content)) => return Ok(self.found(step.role, file, content)),
-                    Ok(None) => {}
+                    Ok(FileLookup::Found(content)) => return Ok(self.found(step.role, file, content)),
+                    Ok(FileLookup::NoSuchPath) if step.role == Role::Requested => is_path_missing = true,
+                    Ok(_) => {}
                     Err(error) => match files.refusal(self.entry, &error) {
                         _ if files.has_upstream => source = None,
                         refusal => return Err(refusal),
@@ -160,11 +167,11 @@ impl<'a> Search<'a> {
         self.shared.sites.load().get(name).is_some_and(|site| !site.list(&directory).is_empty())
     }
 
-    async fn open(&self, source: Source<'_>, role: Role, path: &str) -> Result<Option<Representation>, DiskError> {
+    async fn open(&self, source: Source<'_>, role: Role, path: &str) -> Result<FileLookup, DiskError> {
         match role {
-            Role::Listing => Box::pin(self.listing(source, path)).await,
-            Role::Fallback if !self.wants_page() => Ok(None),
-            _ if self.files.has_upstream && is_script_source(path) => Ok(None),
+            Role::Listing => Box::pin(self.listing(source, path)).await.map(FileLookup::from),
+            Role::Fallback if !self.wants_page() => Ok(FileLookup::NoFile),
+            _ if self.files.has_upstream && is_script_source(path) => Ok(FileLookup::NoFile),
             _ => source.file(self, path).await,
         }
     }

@@ -3,7 +3,7 @@
 use http::header::{ACCEPT_ENCODING, RANGE};
 
 use super::body::Body;
-use super::disk::{Disk, Kind};
+use super::disk::{Disk, FileLookup, Kind};
 use super::response::Representation;
 use super::search::Search;
 use crate::pipeline::policies::compress::encoding::Encoding;
@@ -19,29 +19,33 @@ pub(super) enum Source<'a> {
 }
 
 impl Source<'_> {
-    pub(super) async fn file(self, search: &Search<'_>, path: &str) -> Result<Option<Representation>, DiskError> {
+    pub(super) async fn file(self, search: &Search<'_>, path: &str) -> Result<FileLookup, DiskError> {
         // No client can decode a part of a compressed variant.
         let is_whole = || search.header(&RANGE).next().is_none();
         let accepted = || Encoding::accepted(search.header(&ACCEPT_ENCODING).filter(|_| is_whole()));
         match self {
-            Source::Site(site) => Ok(site.file(path).map(|file| {
+            Source::Site(site) => {
+                let Some(file) = site.file(path) else { return Ok(FileLookup::NoFile) };
                 let variant = accepted().find_map(|encoding| Some((Some(encoding), file.variant(encoding.name())?)));
                 let (encoding, content) = variant.unwrap_or((None, &file.identity));
                 let (body, length, tag) = (Body::Memory(content.chunks.clone()), content.length, content.tag.clone());
-                Representation { body, length, tag, modified: None, mtime: 0, encoding }
-            })),
+                Ok(FileLookup::Found(Representation { body, length, tag, modified: None, mtime: 0, encoding }))
+            }
             Source::Disk(disk) => {
                 let shared = search.shared;
-                let Some(file) = disk.file(shared, path).await? else { return Ok(None) };
+                let file = match disk.file(shared, path).await? {
+                    FileLookup::Found(file) => file,
+                    missing => return Ok(missing),
+                };
                 for encoding in accepted().take_while(|_| MediaType::of(path).is_compressible) {
                     // An older variant was made from an older file.
-                    if let Ok(Some(variant)) = disk.file(shared, &[path, suffix(encoding)].concat()).await
+                    if let Ok(FileLookup::Found(variant)) = disk.file(shared, &[path, suffix(encoding)].concat()).await
                         && variant.mtime >= file.mtime
                     {
-                        return Ok(Some(Representation { encoding: Some(encoding), ..variant }));
+                        return Ok(FileLookup::Found(Representation { encoding: Some(encoding), ..variant }));
                     }
                 }
-                Ok(Some(file))
+                Ok(FileLookup::Found(file))
             }
         }
     }

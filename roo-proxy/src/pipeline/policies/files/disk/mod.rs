@@ -43,6 +43,21 @@ pub(super) enum Kind {
     Missing,
 }
 
+/// The result of looking for a file to send.
+pub(super) enum FileLookup {
+    Found(Representation),
+    /// The path does not exist, so no path below it does.
+    NoSuchPath,
+    /// There is no file to send. The path may be a directory.
+    NoFile,
+}
+
+impl From<Option<Representation>> for FileLookup {
+    fn from(file: Option<Representation>) -> FileLookup {
+        file.map_or(FileLookup::NoFile, FileLookup::Found)
+    }
+}
+
 /// A route's directory. All paths are decoded and relative to it.
 pub(super) struct Disk {
     directory: Arc<Directory>,
@@ -140,18 +155,20 @@ impl Disk {
         }
     }
 
-    /// `None` unless it is a regular file that may be served.
-    pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<Option<Representation>, DiskError> {
+    /// Finds only a regular file that may be served.
+    pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<FileLookup, DiskError> {
         let location = [&self.directory.path, path].concat();
         if let Ok(found) = self.cached_file(shared, &location) {
             return Ok(found);
         }
         cache::remove(&location);
-        let Some((file, status)) = Box::pin(self.on_thread(shared, path, Lookup::file)).await? else { return Ok(None) };
+        let Some((file, status)) = Box::pin(self.on_thread(shared, path, Lookup::file)).await? else {
+            return Ok(FileLookup::NoFile);
+        };
         if let Some(status) = status {
             cache::insert(location, status, &file);
         }
-        Ok(Some(file))
+        Ok(FileLookup::Found(file))
     }
 
     /// The names and sizes of a directory's entries, as [`Lookup::list`] gives them.
@@ -159,19 +176,24 @@ impl Disk {
         self.on_thread(shared, path, Lookup::list).await
     }
 
-    fn cached_file(&self, shared: &Shared, location: &str) -> Result<Option<Representation>, WouldBlock> {
+    fn cached_file(&self, shared: &Shared, location: &str) -> Result<FileLookup, WouldBlock> {
         let known = cache::get(location);
         // Any open but `O_PATH` may wait for a network file system. A known file is on a local one.
         let needs_read = known.as_ref().is_some_and(|known| known.content.is_none());
         let opened = self.open_cached(shared, location, false, if needs_read { FOR_READING } else { OFlags::PATH })?;
-        let Some((file, status)) = opened.filter(|(_, status)| status.kind == Kind::File) else { return Ok(None) };
+        let Some((file, status)) = opened else { return Ok(FileLookup::NoSuchPath) };
+        if status.kind != Kind::File {
+            return Ok(FileLookup::NoFile);
+        }
+
         let known = known.filter(|known| known.status == status).ok_or(WouldBlock)?;
         let body = match &known.content {
             Some(content) => Body::Memory(content.clone()),
             None => Body::Disk(Arc::new(OpenFile::new(outside_reserve(file).map_err(|_| WouldBlock)?.into(), true))),
         };
         let (tag, modified) = (known.tag.clone(), known.modified.clone());
-        Ok(Some(Representation { body, length: status.length, tag, modified, mtime: status.mtime, encoding: None }))
+        let file = Representation { body, length: status.length, tag, modified, mtime: status.mtime, encoding: None };
+        Ok(FileLookup::Found(file))
     }
 
     /// `location` starts with the directory.
