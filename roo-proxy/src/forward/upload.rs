@@ -18,6 +18,7 @@ use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
 use crate::net::socket_buffers::{ReceiveBuffer, SendBuffer};
 use crate::net::spool::PIECE_BYTES;
 use crate::net::stream::HasSocket;
+use crate::net::upload_buffer;
 use crate::upstream::connection::{Connection, UpstreamStream};
 
 /// The client's side of an exchange, whichever protocol it speaks.
@@ -269,7 +270,7 @@ impl Upload {
         let read = self.body_bytes as u64;
         let mut bytes = self.kept.as_ref().map_or(0, BytesMut::capacity);
         if self.starved {
-            self.out = BytesMut::new();
+            upload_buffer::give(std::mem::take(&mut self.out));
             client.socket().into_iter().for_each(|socket| waiting.source.drained(socket, read));
         } else {
             bytes += client.socket().map_or(0, |socket| waiting.source.blocked(socket, read)) + client.unread_bytes();
@@ -328,6 +329,10 @@ impl Upload {
         // Writes grow with what the upstream has taken. The last piece may exceed the bound by one buffer.
         let bound_max = Memory::current().read_bytes_max().min(PIECE_BYTES - BUFFER_BYTES);
         let bound = (self.body_bytes / 2).clamp(BUFFER_BYTES, bound_max);
+        if self.out.capacity() == 0 && bound + BUFFER_BYTES == upload_buffer::BYTES {
+            self.out = upload_buffer::take();
+        }
+
         while self.more && self.out.len() < bound {
             let before = self.out.len();
             match client.poll_body(context, &mut self.out) {

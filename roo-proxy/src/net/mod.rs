@@ -29,4 +29,5 @@ pub(crate) mod socket_buffers;
 pub(crate) mod spool;
 pub(crate) mod stream;
 mod udp_listener;
+pub(crate) mod upload_buffer;
 pub(crate) mod wake_queue;

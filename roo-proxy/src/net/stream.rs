@@ -20,13 +20,10 @@ use tokio_util::io::poll_read_buf;
 use super::backlog::Backlog;
 use super::budget::Memory;
 use super::deadline::Activity;
-use super::send_rate;
+use super::{send_rate, upload_buffer};
 
 /// The largest `TCP_NOTSENT_LOWAT` of upstream connections and of the clients of TCP routes.
 pub(crate) const UNSENT_BYTES_MAX: u32 = 128 * 1024;
-
-/// How much is read at once below TLS during an upload. rustls would read one record at a time.
-const PREFETCH_BYTES: usize = 128 * 1024;
 
 /// The smallest read of rustls. One that fills it suggests an upload.
 const TLS_READ_BYTES: usize = 4 * 1024;
@@ -105,7 +102,7 @@ pub(crate) struct Stream<S: AsFd = TcpStream> {
     is_drained: bool,
     backlog: Option<Box<Backlog>>,
     is_tls: bool,
-    /// Set while more has arrived than the reader asks for.
+    /// Set during an upload, where rustls would read one record at a time. While it is empty, it has no capacity.
     prefetched: Option<Box<BytesMut>>,
 }
 
@@ -359,25 +356,34 @@ impl<S: AsyncRead + AsFd + Unpin> Stream<S> {
 
     #[inline(never)]
     fn poll_prefetched(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        ready!(coop::poll_proceed(context)).made_progress();
-        let mut prefetched = self.prefetched.take().unwrap_or_default();
+        let budget = ready!(coop::poll_proceed(context));
+        let prefetched = &mut **self.prefetched.get_or_insert_default();
+        let mut has_upload_ended = false;
         if prefetched.is_empty() {
-            *prefetched = BytesMut::with_capacity(PREFETCH_BYTES);
-            ready!(poll_read_buf(Pin::new(&mut self.socket), context, &mut *prefetched))?;
+            *prefetched = upload_buffer::take();
+            let Poll::Ready(read) = poll_read_buf(Pin::new(&mut self.socket), context, prefetched) else {
+                upload_buffer::give(std::mem::take(prefetched));
+                return Poll::Pending;
+            };
+            has_upload_ended = read? < TLS_READ_BYTES;
         }
+        budget.made_progress();
+
         let bytes = prefetched.len().min(buffer.remaining());
         buffer.put_slice(&prefetched[..bytes]);
         prefetched.advance(bytes);
         if bytes > 0 {
             self.activity.read(bytes);
         }
+
         // Spare capacity means that the read was short.
         self.is_drained = prefetched.is_empty() && prefetched.capacity() > 0;
-        let goes_on = !prefetched.is_empty() || !self.is_drained && Memory::current() == Memory::Roomy;
         if prefetched.is_empty() {
-            *prefetched = BytesMut::new();
+            upload_buffer::give(std::mem::take(prefetched));
+            if has_upload_ended {
+                self.prefetched = None;
+            }
         }
-        self.prefetched = goes_on.then_some(prefetched);
         Poll::Ready(Ok(()))
     }
 }
@@ -389,8 +395,11 @@ impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> AsyncRead for Stream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.prefetched.is_some() {
-            return self.poll_prefetched(context, buffer);
+        if let Some(prefetched) = &self.prefetched {
+            if !prefetched.is_empty() || Memory::current() == Memory::Roomy {
+                return self.poll_prefetched(context, buffer);
+            }
+            self.prefetched = None;
         }
         let before = buffer.filled().len();
         let Poll::Ready(read) = Pin::new(&mut self.socket).poll_read(context, buffer) else {
@@ -544,7 +553,21 @@ mod tests {
             near.read_exact(piece).await.unwrap();
             assert_eq!(has_nothing(&near.socket), number > 0);
         }
-        assert!(read == sent && near.prefetched.is_none());
+        assert!(read == sent);
+        assert_eq!(near.prefetched.as_ref().map(|buffer| buffer.capacity()), Some(0));
+
+        // After a pause, the first read takes all that has arrived.
+        let piece = &mut read[..TLS_READ_BYTES];
+        assert!(futures_util::FutureExt::now_or_never(near.read(piece)).is_none());
+        assert_eq!(near.prefetched.as_ref().map(|buffer| buffer.capacity()), Some(0));
+        far.write_all(&sent[..2 * TLS_READ_BYTES]).await.unwrap();
+        near.read_exact(piece).await.unwrap();
+        assert!(has_nothing(&near.socket));
+        near.read_exact(piece).await.unwrap();
+
+        far.write_all(b"a small request").await.unwrap();
+        assert_eq!(near.read(piece).await.unwrap(), 15);
+        assert!(near.prefetched.is_none());
     }
 
     #[tokio::test]
