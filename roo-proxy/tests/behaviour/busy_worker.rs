@@ -5,7 +5,8 @@ use std::cell::Cell;
 use futures_util::future::join_all;
 use http::Response;
 use http_body_util::BodyExt;
-use roo_proxy::{Config, Listeners};
+use roo_proxy::{Config, Listeners, Timeouts};
+use roo_test_support::wait::PATIENCE;
 use serde_json::json;
 
 use crate::bench::{Bench, loopback, until};
@@ -25,7 +26,9 @@ async fn assert_admitted(pages_max: usize, visit: impl AsyncFn(&Bench)) {
     let upstream = Upstream::serve(respond).await;
     // The UDP port with the number of the TCP port may belong to another test.
     let bind = |_| Listeners::bind(loopback(), loopback(), 1).unwrap().with_http3(Vec::new()).ok();
-    let bench = Bench::on((0..10).find_map(bind).unwrap(), Config::default());
+    // On a busy machine, the allowed number of pages takes longer than the default timeouts.
+    let timeouts = Timeouts { handshake: PATIENCE, header: PATIENCE, ..Timeouts::default() };
+    let bench = Bench::on((0..10).find_map(bind).unwrap(), Config { timeouts, ..Config::default() });
     let (compressed, small) = (json!({"to": upstream.url(), "compress": true}), json!({"respond": "ok"}));
     let routes = [("pages.test:http", &compressed), ("shop.test:http", &small), ("shop.test:https", &small)];
     bench.routes(&routes.map(|(key, route)| (key, route.to_string())));
