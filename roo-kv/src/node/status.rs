@@ -31,6 +31,10 @@ const STATUS_PAUSE: Duration = Duration::from_millis(500);
 /// Between two descriptions at least: under load something changes with every entry of the log.
 const STATUS_PAUSE_MIN: Duration = Duration::from_millis(20);
 
+/// A node without peers may describe itself so often in a row without that pause. Its periodic read changes the status
+/// a few times at once, and each pause in between would wake the idle process again.
+const LONE_BURST: u32 = 8;
+
 /// What a member waits for while it is not current.
 fn catch_up() -> Wait {
     let fix = "check its disk, and that it and the other nodes reach each other's Raft port";
@@ -48,6 +52,12 @@ fn refill() -> Wait {
 
 fn has_peers(status: &Status) -> bool {
     status.members.iter().any(|member| member.id != status.node_id)
+}
+
+/// When the next description may begin. After a quiet time, that moment is in the past for `burst` descriptions.
+fn end_of_pause(previous_end: Instant, described: Instant, burst: u32) -> Instant {
+    let quiet = described.saturating_duration_since(previous_end);
+    described - quiet.min(burst * STATUS_PAUSE_MIN) + STATUS_PAUSE_MIN
 }
 
 /// The only writer of the published [`Status`].
@@ -90,6 +100,7 @@ impl StatusReporter {
         let mut progress = self.view.progress();
         let mut reads = self.freshness.reads.subscribe();
         let mut publisher = Publisher::new();
+        let mut pause_until = Instant::now();
 
         loop {
             let described = Instant::now();
@@ -106,6 +117,8 @@ impl StatusReporter {
             if let Some(wait) = self.gate.check(&now) {
                 now.phase = self.forming(wait);
             }
+            let burst = if has_peers(&now) { 0 } else { LONE_BURST };
+            pause_until = end_of_pause(pause_until, described, burst);
             publisher.publish(&self.lifecycle.status, before, now);
 
             tokio::select! {
@@ -118,7 +131,7 @@ impl StatusReporter {
                 _ = reads.changed() => {}
                 () = self.lifecycle.pause(STATUS_PAUSE) => {}
             }
-            tokio::time::sleep_until(described + STATUS_PAUSE_MIN).await;
+            tokio::time::sleep_until(pause_until).await;
         }
     }
 
@@ -309,6 +322,19 @@ pub(crate) fn first_status(node_id: NodeId, address: String) -> Status {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn after_a_quiet_time_only_a_burst_goes_without_a_pause() {
+        for burst in [0, LONE_BURST] {
+            let mut end = Instant::now();
+            let described = end + STATUS_PAUSE;
+            for _ in 0..burst {
+                end = end_of_pause(end, described, burst);
+                assert!(end <= described);
+            }
+            assert_eq!(end_of_pause(end, described, burst), described + STATUS_PAUSE_MIN);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn progress_is_readable_at_once_and_wakes_receivers_later() {
