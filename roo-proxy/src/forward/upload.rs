@@ -329,7 +329,7 @@ impl Upload {
         // Writes grow with what the upstream has taken. The last piece may exceed the bound by one buffer.
         let bound_max = Memory::current().read_bytes_max().min(PIECE_BYTES - BUFFER_BYTES);
         let bound = (self.body_bytes / 2).clamp(BUFFER_BYTES, bound_max);
-        if self.out.capacity() == 0 && bound + BUFFER_BYTES == upload_buffer::BYTES {
+        if self.out.capacity() == 0 && bound + BUFFER_BYTES == PIECE_BYTES {
             self.out = upload_buffer::take();
         }
 
