@@ -92,7 +92,7 @@ pub use secret::seal::Sealer;
 pub use secret::{SECRET_CHARS_MIN, Secret, SecretId};
 pub use store::Store;
 pub use store::config::Config;
-pub use store::damage::has_other_members;
+pub use store::damage::other_members;
 pub use types::call::{CALL_BYTES_MAX, CallError};
 pub use types::error::{Error, RescueError, RestoreError, SealError, SecretError, StartError};
 pub use types::event::{Batch, Event, FORMS, SharedBatch, WatchError};

@@ -91,10 +91,19 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
 
 #[tokio::test]
 async fn a_new_installation_opens_the_raft_port_only_with_peers() -> Result<()> {
+    grow_into_cluster("ipv4").await
+}
+
+#[tokio::test]
+async fn an_ipv6_member_stays_in_its_cluster_without_its_peers_setting() -> Result<()> {
+    grow_into_cluster("ipv6").await
+}
+
+async fn grow_into_cluster(family: &str) -> Result<()> {
     let context = Context::new();
     let mut command = Command::new("unshare");
     command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/package/ports.sh")).arg(roo_bin());
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/package/ports.sh")).arg(roo_bin()).arg(family);
 
     succeed(command.current_dir(context.dir()).kill_on_drop(true)).await.map(drop)
 }

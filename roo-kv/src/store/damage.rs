@@ -21,12 +21,13 @@ use crate::wal::{self, Driver, Watermark, salvage};
 /// The operator creates this file to start a single node with what is left. It counts for one start.
 const ACCEPT_LOSS: &str = "accept-data-loss";
 
-/// Whether a data directory names a member other than its own node. It only reads, so the node may be running.
+/// The last known addresses of the other nodes, such as `[fd00::2]:6300`. `None` if the data directory names no member other
+/// than its own node. It only reads, so the node may be running.
 #[must_use]
-pub fn has_other_members(data_dir: &Path) -> bool {
+pub fn other_members(data_dir: &Path) -> Option<Vec<String>> {
     let watermark = Watermark::read(&RealDisk, &data_dir.join(WAL));
     let book = AddressBook::load(Arc::new(RealDisk), data_dir);
-    names_peers(watermark, &book)
+    names_peers(watermark, &book).then(|| book.addresses())
 }
 
 /// The address book also lists former members, so it counts only if the watermark has no answer.

@@ -243,7 +243,7 @@ impl Config {
         let data_dir = reader.value("data-dir", |text| Ok(PathBuf::from(text)));
         let raft_ip = if is_raft_local(reader, &data_dir) {
             Ipv4Addr::LOCALHOST.into()
-        } else if is_ipv6_cluster(reader) {
+        } else if is_ipv6_cluster(reader, &data_dir) {
             proxy_ip
         } else {
             ip
@@ -373,15 +373,25 @@ fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) 
 
 /// Whether `--raft-needs-peers` applies: neither a setting nor the stored data says that other nodes will connect.
 fn is_raft_local(reader: &mut Reader<'_>, data_dir: &Path) -> bool {
-    let cluster_settings = ["peers", "dns", "service", "advertise", "raft"];
     reader.value("raft-needs-peers", boolean)
-        && cluster_settings.iter().all(|name| matches!(reader.sources.find(name), Ok(None)))
-        && !roo_kv::has_other_members(data_dir)
+        && !has_cluster_setting(reader)
+        && roo_kv::other_members(data_dir).is_none()
+}
+
+fn has_cluster_setting(reader: &Reader<'_>) -> bool {
+    let cluster_settings = ["peers", "dns", "service", "advertise", "raft"];
+    cluster_settings.iter().any(|name| !matches!(reader.sources.find(name), Ok(None)))
 }
 
 /// Whether the other nodes will connect over IPv6: `--advertise` is such an address, or all of `--peers` are.
-fn is_ipv6_cluster(reader: &mut Reader<'_>) -> bool {
+/// For a member that has lost its settings, the stored addresses take the place of `--peers`.
+fn is_ipv6_cluster(reader: &mut Reader<'_>, data_dir: &Path) -> bool {
     let is_ipv6 = |word: &str| address::peer(word, RAFT_PORT).is_ok_and(|peer| peer.starts_with('['));
+    if !has_cluster_setting(reader) {
+        let stored = roo_kv::other_members(data_dir).unwrap_or_default();
+        return !stored.is_empty() && stored.iter().all(|address| is_ipv6(address));
+    }
+
     ["advertise", "peers"].into_iter().any(|name| reader.read(name, |text| Ok(words(text).all(is_ipv6))) == Some(true))
 }
 

@@ -1,8 +1,12 @@
 #!/usr/bin/env bash
 # Installs the package on two machines, and grows the first into a cluster by docs/how-to/manage-nodes.md.
-# Run `ports.sh BINARY` in an empty directory, in new network, mount and PID namespaces.
+# Run `ports.sh BINARY ipv4|ipv6` in an empty directory, in new network, mount and PID namespaces.
 set -euxo pipefail
 roo=$1
+case $2 in
+  ipv4) network=10.0.0. first_node=10.0.0.1:6300 ;;
+  ipv6) network=fd00:: first_node='[fd00::1]:6300' ;;
+esac
 deb=$(dirname "$0")/../../../misc/deb
 PATH=$PWD/bin:$PATH:/usr/sbin:/sbin
 
@@ -42,7 +46,7 @@ mount -t tmpfs none /run
 for number in 1 2; do ip netns add "node$number"; done
 ip link add eth0 netns node1 type veth peer name eth0 netns node2
 for number in 1 2; do
-  ip -n "node$number" address add "10.0.0.$number/24" dev eth0
+  ip -n "node$number" address add "$network$number/24" dev eth0 nodad
   ip -n "node$number" link set eth0 up
   ip -n "node$number" link set lo up
 done
@@ -72,17 +76,17 @@ echo "a second node joins"
 cli node1 secret show >roo.secret
 kill "$!"
 wait "$!"
-printf '%s\n' ROO_PEERS=10.0.0.2 "ROO_SECRET_FILE=$PWD/roo.secret" >>node1/etc/default/roo
+printf '%s\n' "ROO_PEERS=${network}2" "ROO_SECRET_FILE=$PWD/roo.secret" >>node1/etc/default/roo
 start node1
 [ "$(open_ports node1)" = "80 443 6300" ]
 
 configure node2
-printf '%s\n' ROO_PEERS=10.0.0.1 "ROO_SECRET_FILE=$PWD/roo.secret" >>node2/etc/default/roo
+printf '%s\n' "ROO_PEERS=${network}1" "ROO_SECRET_FILE=$PWD/roo.secret" >>node2/etc/default/roo
 start node2
 export ROO_SECRET_FILE=$PWD/roo.secret
 [ "$(eventually cli node2 kv get greeting)" = hello ]
 eventually cli node2 kv put greeting again
-[[ $(eventually cli node2 node ls) == *10.0.0.1:6300* ]]
+[[ $(eventually cli node2 node ls) == *"$first_node"* ]]
 
 echo "a member that loses ROO_PEERS stays in its cluster"
 kill "$!"
