@@ -24,10 +24,15 @@ TLS.verify_mode = ssl.CERT_NONE
 
 @asynccontextmanager
 async def request(address, host, line, headers):
-    reader, writer = await asyncio.open_connection(address, HTTPS_PORT, ssl=TLS, server_hostname=host)
+    # A large receive buffer would hide a slow client from Roo. A buffer that shrinks after `connect` drops packets,
+    # and the retransmission timer can then stop the transfer for over 10 s.
+    connection = socket.socket()
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, len(PIECE))
+    connection.setblocking(False)
+    await asyncio.get_running_loop().sock_connect(connection, (address, HTTPS_PORT))
+
+    reader, writer = await asyncio.open_connection(sock=connection, ssl=TLS, server_hostname=host)
     try:
-        # A large receive buffer would hide a slow client from Roo.
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, len(PIECE))
         writer.write("\r\n".join([f"{line} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
         yield reader, writer
     finally:
