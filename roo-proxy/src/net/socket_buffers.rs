@@ -4,6 +4,8 @@
 //! distant sender. So a buffer is fixed only while memory is short, at a size that follows the rate of the transfer. The buffer
 //! becomes automatic again when the transfer ends, or when memory is roomy and the transfer waits for its sender.
 //!
+//! While the budget is full, an upstream's buffer is fixed before its response arrives, and stays fixed in the pool.
+//!
 //! No buffer is fixed before `connect`: the handshake would then choose a window scale that allows only 64 KiB for good.
 
 use std::time::Duration;
@@ -72,6 +74,15 @@ impl ReceiveBuffer {
     /// A transfer begins to wait for its receiver. What an earlier transfer on this socket has measured no longer counts.
     pub(crate) fn restart(&mut self) {
         self.interval = None;
+    }
+
+    /// Makes the buffer small before the first byte of a transfer arrives.
+    pub(crate) fn start_small(&mut self, socket: &TcpStream) {
+        self.restart();
+        self.measure_at = 0;
+        if !self.is_fixed() {
+            self.fix(socket);
+        }
     }
 
     /// The transfer waits for its receiver, after `read` bytes in all. Returns what the buffer holds once it is full.

@@ -254,6 +254,14 @@ impl Connection {
         }
     }
 
+    /// Limits what the kernel takes of the next response. Those bytes have no charge until Roo has read the response head.
+    #[cold]
+    pub(crate) fn make_buffer_small(&mut self) {
+        if let Some(socket) = self.stream.socket() {
+            self.receive_buffer.start_small(socket);
+        }
+    }
+
     /// Returns `false` if the receive buffer stays fixed.
     #[inline(always)]
     pub(crate) fn make_buffer_automatic(&mut self) -> bool {

@@ -30,6 +30,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::message::failure::Failure;
 use crate::message::header_cache::HeaderCache;
+use crate::net::budget::admission::must_wait;
 use crate::net::buffer::Buffers;
 use crate::net::deadline::Sweep;
 use crate::net::log_throttle::LogThrottle;
@@ -154,8 +155,9 @@ impl Worker {
         }
         if connection.input.is_empty() {
             self.buffers.give(std::mem::take(&mut connection.input));
-            // A fixed receive buffer would slow down later responses, long after memory was short.
-            if is_complete && connection.make_buffer_automatic() {
+            // A fixed receive buffer would slow down later responses, long after memory was short. While the budget
+            // is full, the next request needs a small buffer too.
+            if is_complete && (must_wait() || connection.make_buffer_automatic()) {
                 self.pool.put(connection);
             }
         }

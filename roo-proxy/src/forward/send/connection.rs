@@ -26,6 +26,7 @@ use crate::forward::connect;
 use crate::forward::pick::{self, Picked};
 use crate::forward::upload::{Downstream, Upload};
 use crate::message::failure::Failure;
+use crate::net::budget::admission;
 use crate::net::idle_timeouts::Patience;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, Connection};
@@ -207,7 +208,14 @@ impl<'a> Sending<'a> {
 
     /// Begins to send a head and the body that follows it.
     #[inline(always)]
-    pub(super) fn begin(&mut self, connection: Box<Connection>, head: BytesMut, is_reused: bool) -> Attempt<'a> {
+    pub(super) fn begin(&mut self, mut connection: Box<Connection>, head: BytesMut, is_reused: bool) -> Attempt<'a> {
+        // A tunnel sizes its buffers itself, and expects automatic buffers at its start.
+        if admission::must_wait() && self.outgoing.upgrade.is_none() {
+            connection.make_buffer_small();
+        } else {
+            connection.make_buffer_automatic();
+        }
+
         connection.activity.allow(Patience::of(&self.entry.route, &self.worker.shared.config.timeouts));
         connection.activity.await_response(self.response_timeout());
         let needs_leave = self.outgoing.expects();

@@ -6,11 +6,13 @@ use futures_util::future::join_all;
 use http::Response;
 use roo_proxy::Config;
 use serde_json::json;
+use socket2::SockRef;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
+use tokio::net::TcpSocket;
 
 use super::{Call, VERSIONS, content, start};
-use crate::bench::{Bench, until};
+use crate::bench::{Bench, loopback, until};
 use crate::client::{Raw, field, full, request2, status};
 use crate::http3;
 use crate::ports::{at, free};
@@ -252,6 +254,28 @@ fn unread_bytes(port: u16) -> Vec<usize> {
     let rows = sockets.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
     let queues = rows.filter(|row| row[2].ends_with(&format!(":{port:04X}"))).map(|row| row[4].to_owned());
     queues.map(|queues| usize::from_str_radix(queues.split_once(':').unwrap().1, 16).unwrap()).collect()
+}
+
+#[tokio::test]
+async fn a_full_budget_shrinks_an_upstream_buffer_before_the_response_arrives() {
+    let node = Full::start(NEVER_STOPPED).await;
+    // Ethernet's segments: the smallest buffer for those of loopback is no smaller than the default.
+    let listener = TcpSocket::new_v4().unwrap();
+    SockRef::from(&listener).set_tcp_mss(1_460).unwrap();
+    listener.bind(loopback()).unwrap();
+    let address = listener.local_addr().unwrap();
+    let listener = listener.listen(1).unwrap();
+    node.bench.only_routes(&[("shop.test:http", format!("http://{address}"))]);
+
+    let _client = node.request("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
+    let (mut upstream, _) = listener.accept().await.unwrap();
+    read_head(&mut upstream).await;
+    let response = [b"HTTP/1.1 200 OK\r\nContent-Length: 300000\r\n\r\n", &content(LARGE_BYTES)[..]].concat();
+    upstream.try_write(&response).unwrap();
+
+    until("the response waits", || node.bench.control.stalled_bytes() > 4 << 20).await;
+    let unread = unread_bytes(address.port());
+    assert!(matches!(unread[..], [..=32_768]), "{unread:?}");
 }
 
 #[tokio::test]
