@@ -28,6 +28,9 @@ pub(crate) const NO_MEMORY: Failure = Failure::Unavailable(&Refusal {
     message: "there is no memory for this transfer right now",
 });
 
+/// About what a forwarded request takes beside its buffers: its task, its headers, and the state of its stream and sockets.
+pub(super) const EXCHANGE_BYTES: usize = 16 * 1024;
+
 /// A response without a length counts as large if so much of it arrives within this time.
 const SAMPLE_BYTES: usize = 64 * 1024;
 const SAMPLE_TIME: Duration = Duration::from_millis(250);
@@ -86,7 +89,7 @@ pub(super) async fn admit_response(
     if let Some(request) = &mut upstream.in_flight {
         request.waits_for_client(true);
     }
-    let held = upstream.input.capacity() + upstream.unread_bytes();
+    let held = EXCHANGE_BYTES + upstream.input.capacity() + upstream.unread_bytes();
     wait(client, downstream, held).await?;
 
     // The wait does not count towards the body timeout.

@@ -314,7 +314,8 @@ impl Relay {
         let spooled = self.upstream.spool.as_ref().map_or(0, |spool| spool.memory_bytes());
         let transformed = self.transformed.as_ref().map_or(0, |transformed| transformed.available());
         let progress = self.body.content() + self.bytes_ahead;
-        slow.stall.poll_evicted(context, progress, unread + spooled + buffered + transformed + queued)
+        let held = admission::EXCHANGE_BYTES + unread + spooled + buffered + transformed + queued;
+        slow.stall.poll_evicted(context, progress, held)
     }
 
     /// Ready once the response is sent.
