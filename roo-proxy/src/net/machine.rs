@@ -4,7 +4,7 @@
 //! or charged to the [budget](super::budget).
 //!
 //! There is also at most one worker per 256 descriptors, and per 8 processes above 48. The threads for files and
-//! passwords share the process limit, or one thread per MiB if that is less, minus 48. Compressors get an eighth of the
+//! passwords share the process limit, or one thread per MiB if that is less, minus 48. Compressors get a sixteenth of the
 //! memory, or a third of what exceeds 256 MiB if that is more, and the workers' caches and pools as much again; they
 //! have their full size if that gives each worker 32 MiB. Idle upstream connections get a quarter of the descriptors,
 //! and one per 128 KiB of memory.
@@ -122,7 +122,7 @@ impl Machine {
 
     /// Memory for a purpose that only saves CPU time or bandwidth. A small machine can spare a smaller fraction.
     fn optional_bytes(&self) -> usize {
-        (self.memory / 8).max(self.memory.saturating_sub(256 * MIB) / 3)
+        (self.memory / 16).max(self.memory.saturating_sub(256 * MIB) / 3)
     }
 
     fn affordable_threads(&self) -> usize {
@@ -210,6 +210,16 @@ mod tests {
             assert!(workers * limits.idle_upstream_connections <= machine.descriptors / 4);
             assert!(workers * (1 + limits.blocking_threads) + RESERVED_THREADS <= machine.threads);
         }
+    }
+
+    #[test]
+    fn the_limits_of_the_smallest_machine_leave_memory_for_the_process_itself() {
+        const IDLE_NODE_BYTES: usize = 16 * MIB;
+        let machine = Machine { memory: 128 * MIB, ..Machine::default() };
+
+        let overflowing_budget = machine.budget_bytes() / 8 * 9;
+        let caches = machine.cache_bytes() + machine.optional_bytes();
+        assert!(IDLE_NODE_BYTES + overflowing_budget + caches + machine.compressor_bytes() <= machine.memory);
     }
 
     #[test]

@@ -44,7 +44,7 @@ async fn compression_falls_back_to_gzip_and_then_to_none_on_any_number_of_worker
         bench.routes(&[("shop.test:http", json!({"to": upstream.url(), "compress": true}).to_string())]);
 
         let mut clients = Vec::new();
-        for (coding, count) in [("br", 4), ("gzip", 20), ("identity", 2)] {
+        for (coding, count) in [("br", 2), ("gzip", 10), ("identity", 2)] {
             for _ in 0..count {
                 assert_eq!(open_response(&bench, &mut clients).await, coding, "{workers} workers");
             }

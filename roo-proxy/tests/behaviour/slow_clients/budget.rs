@@ -10,9 +10,10 @@ use socket2::SockRef;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
+use tokio::time::{sleep, timeout};
 
 use super::{Call, VERSIONS, content, start};
-use crate::bench::{Bench, loopback, until};
+use crate::bench::{Bench, SOON, loopback, until};
 use crate::client::{Raw, field, full, request2, status};
 use crate::http3;
 use crate::ports::{at, free};
@@ -228,6 +229,31 @@ async fn a_small_chunked_response_is_served_while_the_budget_overflows() {
 
     let mut client = node.request("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
     assert_eq!(status(&client.read_until("\r\n\r\n").await), 200);
+}
+
+#[tokio::test]
+async fn compression_pauses_while_the_budget_is_full() {
+    let node = Full::start(NEVER_STOPPED).await;
+    let page = Upstream::serve(async |_| {
+        Response::builder().header("content-type", "text/html").body(full(content(5_000))).unwrap()
+    })
+    .await;
+    node.bench.only_routes(&[("shop.test:http", json!({"to": page.url(), "compress": true}).to_string())]);
+    let is_compressed = async || {
+        let mut client = node.request("GET / HTTP/1.1\r\nHost: shop.test\r\nAccept-Encoding: gzip\r\n\r\n").await;
+        let head = client.read_until("\r\n\r\n").await;
+        assert_eq!(status(&head), 200);
+        field(&head, "content-encoding").is_some()
+    };
+    assert!(!is_compressed().await);
+
+    node.bench.control.set_memory_budget(usize::MAX);
+    let resumed = timeout(SOON, async {
+        while !is_compressed().await {
+            sleep(Duration::from_millis(50)).await;
+        }
+    });
+    resumed.await.expect("compression resumes");
 }
 
 #[tokio::test]

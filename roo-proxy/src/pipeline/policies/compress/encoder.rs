@@ -9,6 +9,7 @@ use flate2::{Compress, Compression, FlushCompress, Status};
 use zstd::stream::raw::{self, CParameter, InBuffer, Operation, OutBuffer};
 
 use super::encoding::Encoding;
+use crate::net::budget::admission;
 use crate::net::machine::WorkerLimits;
 use crate::net::quota::{Quota, Reservation};
 use crate::pipeline::body::BodyTransform;
@@ -53,9 +54,10 @@ enum Stream {
 }
 
 impl Encoder {
-    /// `None` if the node has no memory for this coding, or this worker is at its limit.
+    /// `None` if the node has no memory for this coding, or this worker is at its limit. While transfers wait for memory,
+    /// there is none for a compressor, which takes more than most pages do.
     pub(super) fn try_new(encoding: Encoding, quota: &Arc<Quota>) -> Option<Encoder> {
-        if ENCODERS.get() >= ENCODERS_MAX {
+        if ENCODERS.get() >= ENCODERS_MAX || admission::must_wait() {
             return None;
         }
 
