@@ -7,6 +7,7 @@ use socket2::SockRef;
 use tokio::time::Instant;
 
 use super::budget::{Memory, Stall};
+use super::queue_watch::QueueWatch;
 use super::send_rate::{self, HTTP1_QUEUE_TIME, HTTP2_QUEUE_TIME, SendRate};
 use super::socket_buffers::SEGMENT_BYTES;
 
@@ -22,12 +23,27 @@ pub(super) struct Backlog {
     /// Zero until the backlog has set `TCP_NOTSENT_LOWAT`.
     unsent_max: u32,
     rate: SendRate,
+    /// The bytes that had been written when a write was last blocked.
+    blocked_at: Option<u64>,
+    /// Set once the queue of an HTTP/1 connection has grown.
+    watch: Option<QueueWatch>,
 }
 
 impl Backlog {
     /// `sent` counts all bytes that were written to the connection, here and below.
     pub(super) fn new(sent: u64) -> Backlog {
-        Backlog { stall: Stall::default(), unsent_max: 0, rate: SendRate::new(HTTP1_QUEUE_TIME, Instant::now(), sent) }
+        Backlog {
+            stall: Stall::default(),
+            unsent_max: 0,
+            rate: SendRate::new(HTTP1_QUEUE_TIME, Instant::now(), sent),
+            blocked_at: None,
+            watch: None,
+        }
+    }
+
+    /// What the client has taken from the kernel's queue while writes were blocked.
+    pub(super) fn drained_bytes(&self) -> u64 {
+        self.watch.as_ref().map_or(0, |watch| watch.drained)
     }
 
     /// For an HTTP/2 connection whose queue has drained: adapts the queue, and returns the size of the next write.
@@ -46,9 +62,19 @@ impl Backlog {
     ) -> Poll<()> {
         let unsent = self.unsent_max.max(initial_unsent_bytes()) as usize;
         if self.rate.queue_time == HTTP1_QUEUE_TIME {
+            self.poll_http1_queue(context, socket, sent);
+        }
+        self.stall.poll_evicted(context, sent + self.drained_bytes(), unsent + SEGMENT_BYTES + encrypted_bytes)
+    }
+
+    fn poll_http1_queue(&mut self, context: &Context<'_>, socket: &impl AsFd, sent: u64) {
+        // A lower mark in the middle of a wait would free nothing, but would prolong the wait and lower the charge.
+        if self.blocked_at.replace(sent) != Some(sent) {
             self.follow_rate(socket, sent);
         }
-        self.stall.poll_evicted(context, sent, unsent + SEGMENT_BYTES + encrypted_bytes)
+        if self.watch.is_some() || self.unsent_max > INITIAL_UNSENT_BYTES {
+            self.watch.get_or_insert_with(|| QueueWatch::new(sent)).poll(context, socket, sent);
+        }
     }
 
     /// Sets `TCP_NOTSENT_LOWAT` by the client's rate and the state of the memory, and returns it.

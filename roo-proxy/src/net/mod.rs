@@ -22,6 +22,7 @@ mod pipe;
 #[cfg(test)]
 mod pipe_test;
 pub(crate) mod quota;
+mod queue_watch;
 pub(crate) mod relay;
 pub(crate) mod send_queue;
 pub(crate) mod send_rate;

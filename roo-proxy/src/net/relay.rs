@@ -173,7 +173,7 @@ async fn acknowledged(socket: &TcpStream) {
     let mut pause = DELIVERY_PAUSE_MIN;
     loop {
         match SendQueue::of(socket) {
-            Ok(queue) if queue.is_empty => return,
+            Ok(queue) if queue.bytes == 0 => return,
             Ok(_) => sleep(pause).await,
             Err(error) if error.kind() == io::ErrorKind::NotConnected => return,
             Err(_) => return sleep(DELIVERY_PAUSE_MAX).await,

@@ -4,9 +4,11 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd;
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
-use tokio::net::TcpStream;
+use socket2::SockRef;
+use bytes::Buf;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
@@ -22,8 +24,8 @@ const WRITE_QUEUE_AT: usize = 76;
 const RESPONSE_BYTES: usize = 88;
 
 pub(crate) struct SendQueue {
-    /// Whether the peer has acknowledged all that was written.
-    pub(crate) is_empty: bool,
+    /// What was written, and what the peer has not acknowledged.
+    pub(crate) bytes: u32,
     /// Consecutive retransmissions or probes without an acknowledgement. A peer with a closed window acknowledges probes.
     pub(crate) unanswered: u8,
 }
@@ -32,8 +34,11 @@ impl SendQueue {
     /// # Errors
     ///
     /// `NotConnected` if the connection has ended. Any other error if the kernel or a sandbox has no sock_diag.
-    pub(crate) fn of(socket: &TcpStream) -> io::Result<SendQueue> {
-        let request = request(socket.local_addr()?, socket.peer_addr()?);
+    pub(crate) fn of(socket: &impl AsFd) -> io::Result<SendQueue> {
+        let socket = SockRef::from(socket);
+        let local = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::Unsupported)?;
+        let peer = socket.peer_addr()?.as_socket().ok_or(io::ErrorKind::Unsupported)?;
+        let request = request(local, peer);
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let kernel =
             rustix::net::socket_with(AddressFamily::NETLINK, SocketType::DGRAM, flags, Some(netlink::SOCK_DIAG))?;
@@ -50,7 +55,7 @@ impl SendQueue {
             return Err(io::ErrorKind::NotConnected.into());
         }
         Ok(SendQueue {
-            is_empty: response[WRITE_QUEUE_AT..].starts_with(&[0; 4]),
+            bytes: (&response[WRITE_QUEUE_AT..]).get_u32_ne(),
             unanswered: response[RETRANSMISSIONS_AT],
         })
     }
@@ -89,7 +94,7 @@ fn padded(ip: IpAddr) -> [u8; 16] {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -99,11 +104,11 @@ mod tests {
             let listener = TcpListener::bind(listening).await?;
             let _peer = TcpStream::connect((dialed, listener.local_addr()?.port())).await?;
             let (socket, _) = listener.accept().await?;
-            assert!(SendQueue::of(&socket)?.is_empty);
+            assert_eq!(SendQueue::of(&socket)?.bytes, 0);
 
             socket.writable().await?;
             while socket.try_write(&[0; 65_536]).is_ok() {}
-            assert!(!SendQueue::of(&socket)?.is_empty, "{dialed} to {listening}");
+            assert!(SendQueue::of(&socket)?.bytes > 0, "{dialed} to {listening}");
         }
         Ok(())
     }

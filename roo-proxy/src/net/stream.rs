@@ -50,7 +50,7 @@ pub(crate) trait HasSocket {
         0
     }
 
-    /// The bytes of other streams that were sent while this stream of HTTP/2 or HTTP/3 waited for its turns.
+    /// The bytes that left ahead of blocked writes: those of other HTTP/2 or HTTP/3 streams, or those in the kernel's queue.
     fn bytes_ahead(&self) -> u64 {
         0
     }
@@ -84,6 +84,10 @@ impl HasSocket for TcpStream {
 }
 
 impl HasSocket for Stream {
+    fn bytes_ahead(&self) -> u64 {
+        self.backlog.as_ref().map_or(0, |backlog| backlog.drained_bytes())
+    }
+
     fn tcp(&self) -> Option<&TcpStream> {
         Some(&self.socket)
     }

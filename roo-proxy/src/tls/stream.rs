@@ -39,6 +39,10 @@ impl Secured {
 }
 
 impl HasSocket for Secured {
+    fn bytes_ahead(&self) -> u64 {
+        self.0.get_ref().0.bytes_ahead()
+    }
+
     fn tcp(&self) -> Option<&tokio::net::TcpStream> {
         self.0.get_ref().0.tcp()
     }

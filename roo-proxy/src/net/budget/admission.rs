@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use tokio::time::sleep;
 
-use super::{BUDGET, Reservation, Stall, count_lost_transfer, is_full, stall};
+use super::{Reservation, Stall, count_lost_transfer, is_full, stall, stopped_after};
 
 /// A body is large from this size on. It is also about what a slow transfer holds while memory is short.
 pub(crate) const LARGE_BYTES: usize = 128 * 1024;
@@ -38,7 +38,7 @@ pub(crate) fn reserve() -> Reservation {
 pub(crate) async fn wait(bytes: usize) -> Option<Reservation> {
     let ticket = Ticket::new();
     let mut stall = Stall::default();
-    let mut timeout = pin!(sleep(WAIT_FACTOR * BUDGET.with_borrow(|budget| budget.stopped_after())));
+    let mut timeout = pin!(sleep(WAIT_FACTOR * stopped_after()));
     stall::close_stopped();
 
     poll_fn(|context| {

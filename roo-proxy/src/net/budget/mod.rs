@@ -193,6 +193,11 @@ pub(crate) fn has_room_for(bytes: usize) -> bool {
     BUDGET.with_borrow(|budget| budget.memory_with(bytes) == Memory::Roomy)
 }
 
+/// The time without progress after which a transfer counts as stopped.
+pub(crate) fn stopped_after() -> Duration {
+    BUDGET.with_borrow(|budget| budget.stopped_after())
+}
+
 /// Counts a transfer that is refused or closed for lack of memory.
 pub(crate) fn count_lost_transfer() {
     BUDGET.with_borrow(|budget| budget.lost_transfers.fetch_add(1, Relaxed));

@@ -102,8 +102,8 @@ pub(crate) trait Responder: Downstream {
         Poll::Ready(Ok(()))
     }
 
-    /// About how many bytes of other responses were sent while this one waited for its turns. A blocked response has not
-    /// stalled as long as this grows.
+    /// About how many bytes left ahead of this response while it was blocked: those of other streams, or for HTTP/1 those
+    /// in the kernel's queue. A blocked response has not stalled as long as this grows.
     fn bytes_ahead(&self) -> u64 {
         0
     }

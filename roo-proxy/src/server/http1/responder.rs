@@ -276,6 +276,10 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         self.output.capacity() + BUFFER_BYTES
     }
 
+    fn bytes_ahead(&self) -> u64 {
+        self.connection.stream.bytes_ahead()
+    }
+
     fn poll_upstream_idle(&mut self, context: &mut Context<'_>, is_upload_over: bool) -> Poll<()> {
         if ready!(self.poll_flush(context)).is_err() {
             return Poll::Ready(());

@@ -8,8 +8,8 @@ use roo_proxy::Config;
 use serde_json::json;
 use socket2::SockRef;
 use tempfile::TempDir;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpSocket;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::{Call, VERSIONS, content, start};
@@ -94,6 +94,60 @@ async fn stalled_files_tunnels_and_tcp_connections_are_evicted() {
         drop(clients);
         until("all is freed", || bench.control.stalled_bytes() == 0).await;
     }
+}
+
+/// Reads at full speed, which lets the proxy's send queue grow to 1 MiB. The receive buffer is small, and so are the
+/// segments, so that the proxy's kernel sees each later read.
+async fn fast_start(bench: &Bench, request: &str) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(16 << 10).unwrap();
+    SockRef::from(&socket).set_tcp_mss(1_460).unwrap();
+    let mut client = socket.connect(bench.http).await.unwrap();
+    client.write_all(request.as_bytes()).await.unwrap();
+    client.read_exact(&mut vec![0; 8 << 20]).await.unwrap();
+    client
+}
+
+#[tokio::test]
+async fn a_client_that_slows_down_is_evicted_only_once_it_stops() {
+    let video = endless("HTTP/1.1 200 OK\r\nContent-Type: video/mp4\r\n\r\n").await;
+    let tunnel = endless("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n").await;
+    let node = Full::start(Duration::from_secs(5)).await;
+    let (bench, control) = (&node.bench, &node.bench.control);
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::File::create(directory.path().join("file")).unwrap().set_len(1 << 30).unwrap();
+    control.set_file_roots(vec![directory.path().into()]);
+    bench.only_routes(&[
+        ("video.test:http", video.url()),
+        ("tunnel.test:http", tunnel.url()),
+        ("files.test:http", format!("file:{}", directory.path().display())),
+    ]);
+    control.set_memory_budget(usize::MAX);
+
+    let mut clients = Vec::new();
+    for request in [
+        "GET / HTTP/1.1\r\nHost: video.test\r\n\r\n",
+        "GET / HTTP/1.1\r\nHost: tunnel.test\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n",
+        "GET /file HTTP/1.1\r\nHost: files.test\r\n\r\n",
+    ] {
+        clients.push(fast_start(bench, request).await);
+    }
+
+    // 40 KiB/s for 8 s.
+    for round in 0..80 {
+        for client in &mut clients {
+            client.read_exact(&mut [0; 4 << 10]).await.expect("a moving transfer stays open");
+        }
+        if round >= 20 {
+            // The budget is full, and does not overflow.
+            control.set_memory_budget(control.stalled_bytes() / 10 * 11);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(control.memory_shortages(), 0);
+
+    control.set_stopped_after(SOON_STOPPED);
+    until("a stopped transfer is closed", || control.memory_shortages() > 0).await;
 }
 
 #[tokio::test]
