@@ -9,11 +9,12 @@ use tikv_jemalloc_ctl::{Access, AsName, arenas};
 /// - `thp:never`: where transparent huge pages are always on, each sparsely used region would take 2 MiB.
 /// - `calloc_madvise_threshold`: sled's page tables (6 MiB, nearly empty) are not zeroed by writing to them. Below 2 MiB,
 ///   writing is faster for buffers that are used in full, such as those of Brotli.
+/// - `cache_oblivious`: otherwise each socket buffer of 16 KiB starts at a random offset, and so takes five pages instead of four.
 // SAFETY: jemalloc declares `malloc_conf` as a weak `const char *`; this is a thin pointer to a NUL-terminated string.
 #[expect(unsafe_code, reason = "the only way to configure jemalloc that `cargo install` keeps")]
 #[unsafe(export_name = "malloc_conf")]
-static MALLOC_CONF: &[u8; 125] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000,\
-    thp:never,calloc_madvise_threshold:2097152\0";
+static MALLOC_CONF: &[u8; 147] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000,\
+    thp:never,calloc_madvise_threshold:2097152,cache_oblivious:false\0";
 
 /// The decay time of arenas that are created later.
 const DEFAULT_DECAY: &str = "arenas.dirty_decay_ms\0";
