@@ -355,7 +355,8 @@ async fn a_full_budget_shrinks_an_upstream_buffer_before_the_response_arrives() 
 
     until("the response waits", || node.bench.control.stalled_bytes() > 4 << 20).await;
     let unread = unread_bytes(address.port());
-    assert!(matches!(unread[..], [..=32_768]), "{unread:?}");
+    // The window of the handshake was announced before the buffer shrank.
+    assert!(matches!(unread[..], [..=65_535]), "{unread:?}");
 }
 
 #[tokio::test]
