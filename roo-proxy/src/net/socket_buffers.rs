@@ -21,6 +21,10 @@ use super::stream::UNSENT_BYTES_MAX;
 /// The smallest receive buffer. All sizes here include the kernel's overhead, and are twice the value of `SO_RCVBUF`.
 const RECEIVE_BYTES_MIN: usize = 32 * 1024;
 
+/// Holds the window of 64 KiB that the handshake has announced. A smaller buffer would drop packets, and the sender would
+/// repeat them only after 200 ms.
+const START_BYTES: usize = 80 * 1024;
+
 /// The largest fixed receive buffer while memory is short.
 const SHORT_RECEIVE_BYTES_MAX: usize = 256 * 1024;
 
@@ -81,7 +85,8 @@ impl ReceiveBuffer {
         self.restart();
         self.measure_at = 0;
         if !self.is_fixed() {
-            self.fix(socket);
+            self.automatic_bytes = size_of_buffer(socket);
+            self.resize(socket, START_BYTES.max(segments_bytes(socket)).min(self.automatic_bytes));
         }
     }
 
@@ -160,8 +165,7 @@ impl ReceiveBuffer {
             return;
         }
 
-        let segment = SockRef::from(socket).tcp_mss().unwrap_or_default() as usize;
-        self.resize(socket, bytes.max(SEGMENTS_MIN * segment).min(before));
+        self.resize(socket, bytes.max(segments_bytes(socket)).min(before));
     }
 
     fn resize(&mut self, socket: &TcpStream, bytes: usize) {
@@ -170,6 +174,11 @@ impl ReceiveBuffer {
             self.measure_at = 0;
         }
     }
+}
+
+/// The size of [`SEGMENTS_MIN`] segments.
+fn segments_bytes(socket: &TcpStream) -> usize {
+    SEGMENTS_MIN * SockRef::from(socket).tcp_mss().unwrap_or_default() as usize
 }
 
 /// The most that the receive buffer holds.

@@ -355,8 +355,7 @@ async fn a_full_budget_shrinks_an_upstream_buffer_before_the_response_arrives() 
 
     until("the response waits", || node.bench.control.stalled_bytes() > 4 << 20).await;
     let unread = unread_bytes(address.port());
-    // The window of the handshake was announced before the buffer shrank.
-    assert!(matches!(unread[..], [..=65_535]), "{unread:?}");
+    assert!(matches!(unread[..], [bytes] if bytes <= 80 << 10), "{unread:?}");
 }
 
 #[tokio::test]
