@@ -25,7 +25,7 @@ pub(super) struct Backlog {
     rate: SendRate,
     /// The bytes that had been written when a write was last blocked.
     blocked_at: Option<u64>,
-    /// Set once the queue of an HTTP/1 connection has grown.
+    /// Set once the queue has grown.
     watch: Option<QueueWatch>,
 }
 
@@ -43,7 +43,7 @@ impl Backlog {
 
     /// What the client has taken from the kernel's queue while writes were blocked.
     pub(super) fn drained_bytes(&self) -> u64 {
-        self.watch.as_ref().map_or(0, |watch| watch.drained)
+        self.watch.as_ref().map_or(0, QueueWatch::drained_bytes)
     }
 
     /// For an HTTP/2 connection whose queue has drained: adapts the queue, and returns the size of the next write.
@@ -61,20 +61,16 @@ impl Backlog {
         encrypted_bytes: usize,
     ) -> Poll<()> {
         let unsent = self.unsent_max.max(initial_unsent_bytes()) as usize;
-        if self.rate.queue_time == HTTP1_QUEUE_TIME {
-            self.poll_http1_queue(context, socket, sent);
-        }
-        self.stall.poll_evicted(context, sent + self.drained_bytes(), unsent + SEGMENT_BYTES + encrypted_bytes)
-    }
 
-    fn poll_http1_queue(&mut self, context: &Context<'_>, socket: &impl AsFd, sent: u64) {
         // A lower mark in the middle of a wait would free nothing, but would prolong the wait and lower the charge.
-        if self.blocked_at.replace(sent) != Some(sent) {
+        if self.rate.queue_time == HTTP1_QUEUE_TIME && self.blocked_at.replace(sent) != Some(sent) {
             self.follow_rate(socket, sent);
         }
         if self.watch.is_some() || self.unsent_max > INITIAL_UNSENT_BYTES {
             self.watch.get_or_insert_with(|| QueueWatch::new(sent)).poll(context, socket, sent);
         }
+
+        self.stall.poll_evicted(context, sent + self.drained_bytes(), unsent + SEGMENT_BYTES + encrypted_bytes)
     }
 
     /// Sets `TCP_NOTSENT_LOWAT` by the client's rate and the state of the memory, and returns it.

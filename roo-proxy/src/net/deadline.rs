@@ -231,6 +231,12 @@ impl Activity {
     /// Bytes went out.
     pub(crate) fn wrote(&self, bytes: usize) {
         self.sent.set(self.sent.get() + bytes as u64);
+        self.peer_took(bytes);
+    }
+
+    /// Restarts the timeout of a phase that waits for the peer to read.
+    #[inline(always)]
+    pub(crate) fn peer_took(&self, bytes: usize) {
         match self.phase() {
             Phase::Exchange if self.is_sign_of_life(bytes) => self.touch(),
             Phase::Tunnel | Phase::Response => self.touch(),

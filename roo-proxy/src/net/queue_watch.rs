@@ -12,6 +12,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::budget;
 use super::send_queue::SendQueue;
+use super::send_rate::WRITE_BYTES_MIN;
 
 /// The checks within the time after which a transfer counts as stopped. The third check after a write can show progress.
 const CHECKS: u32 = 5;
@@ -23,12 +24,17 @@ pub(super) struct QueueWatch {
     /// The length of the queue at the last check. It is only measured if nothing was written since the check before.
     queued: Option<u32>,
     /// What the client has taken from the queue while nothing was written.
-    pub(super) drained: u64,
+    drained: u64,
 }
 
 impl QueueWatch {
     pub(super) fn new(sent: u64) -> QueueWatch {
         QueueWatch { timer: Box::pin(sleep(interval())), sent, queued: None, drained: 0 }
+    }
+
+    /// Grows in steps of one write, so that a client cannot escape its timeouts by taking a few bytes at a time.
+    pub(super) fn drained_bytes(&self) -> u64 {
+        self.drained - self.drained % WRITE_BYTES_MIN as u64
     }
 
     /// Call it whenever a write is blocked, after `sent` bytes in all. The task is woken for the next check.

@@ -250,7 +250,13 @@ impl<S: AsFd> Stream<S> {
         let encrypted_bytes = if self.is_tls { offered } else { 0 };
         let (_, sent) = self.activity.bytes();
         let backlog = self.backlog.get_or_insert_with(|| Box::new(Backlog::new(sent)));
-        ready!(backlog.poll_evicted(context, &self.socket, sent, encrypted_bytes));
+        let drained_before = backlog.drained_bytes();
+        let evicted = backlog.poll_evicted(context, &self.socket, sent, encrypted_bytes);
+        if let bytes @ 1.. = backlog.drained_bytes() - drained_before {
+            self.activity.peer_took(bytes as usize);
+        }
+
+        ready!(evicted);
         // After a plain close the kernel would keep the unsent bytes.
         self.activity.resets.set(true);
         Poll::Ready(())

@@ -102,7 +102,7 @@ pub(crate) trait Responder: Downstream {
         Poll::Ready(Ok(()))
     }
 
-    /// About how many bytes left ahead of this response while it was blocked: those of other streams, or for HTTP/1 those
+    /// About how many bytes left ahead of this response while it was blocked: those of other streams, and those
     /// in the kernel's queue. A blocked response has not stalled as long as this grows.
     fn bytes_ahead(&self) -> u64 {
         0

@@ -141,8 +141,15 @@ where
         pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&self.wakers[0])).is_pending()
     }
 
-    /// Writes what is buffered, and refills a spent quota once the kernel has sent most of it.
+    /// While the socket takes no more, the waiting responses learn whether the client still reads.
     fn poll_flush(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = self.poll_write_and_refill(context);
+        self.quota.turns.report_drained(self.socket.drained_bytes());
+        polled
+    }
+
+    /// Writes what is buffered, and refills a spent quota once the kernel has sent most of it.
+    fn poll_write_and_refill(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.socket.poll_uncork(context))?;
         if self.quota.is_spent() {
             self.quota.refill(ready!(self.socket.poll_low_water(context))?);

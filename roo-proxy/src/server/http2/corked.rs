@@ -55,6 +55,11 @@ impl<S: Wire> Corked<S> {
         state.poll_flush(context)
     }
 
+    /// What the client has taken from the kernel's queue while writes were blocked.
+    pub(super) fn drained_bytes(&self) -> u64 {
+        self.0.borrow().stream.bytes_ahead()
+    }
+
     /// See [`Wire::poll_low_water`].
     pub(super) fn poll_low_water(&self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.0.borrow_mut().stream.poll_low_water(context)

@@ -36,6 +36,8 @@ struct State {
     written_bytes: u64,
     reported_bytes: u64,
     reported_at: Instant,
+    /// The last argument of [`Turns::report_drained`].
+    drained_bytes: u64,
 }
 
 impl Turns {
@@ -50,6 +52,7 @@ impl Turns {
             written_bytes: 0,
             reported_bytes: 0,
             reported_at: Instant::now(),
+            drained_bytes: 0,
         })))
     }
 
@@ -84,6 +87,15 @@ impl Turns {
         }
         state.connection = Some(context.waker().clone());
         Poll::Pending
+    }
+
+    /// The client has taken `total` bytes so far from the kernel's queue, while no response could write.
+    #[inline]
+    pub(crate) fn report_drained(&self, total: u64) {
+        let mut state = self.0.borrow_mut();
+        if let bytes @ 1.. = total - std::mem::replace(&mut state.drained_bytes, total) {
+            state.report_progress(bytes as usize);
+        }
     }
 
     /// Wakes the response that writes next. A turn that has not ended is withdrawn.

@@ -1,5 +1,6 @@
 //! A full memory budget closes transfers that have stopped, and lets new large transfers wait.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,8 +10,8 @@ use serde_json::json;
 use socket2::SockRef;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::net::TcpSocket;
+use tokio::time::{interval, sleep, timeout};
 
 use super::{Call, VERSIONS, content, start};
 use crate::bench::{Bench, SOON, loopback, until};
@@ -96,56 +97,77 @@ async fn stalled_files_tunnels_and_tcp_connections_are_evicted() {
     }
 }
 
-/// Reads at full speed, which lets the proxy's send queue grow to 1 MiB. The receive buffer is small, and so are the
-/// segments, so that the proxy's kernel sees each later read.
-async fn fast_start(bench: &Bench, request: &str) -> TcpStream {
+/// Reads at full speed, which lets the proxy's send queue grow to 1 MiB, and then at 20 KiB/s for a minute.
+async fn slow_down(bench: &Bench, request: &[u8], has_slowed: &Cell<usize>) {
+    // With a small buffer and small segments, the proxy's kernel learns of each read.
     let socket = TcpSocket::new_v4().unwrap();
-    socket.set_recv_buffer_size(16 << 10).unwrap();
+    socket.set_recv_buffer_size(8 << 10).unwrap();
     SockRef::from(&socket).set_tcp_mss(1_460).unwrap();
     let mut client = socket.connect(bench.http).await.unwrap();
-    client.write_all(request.as_bytes()).await.unwrap();
+    client.write_all(request).await.unwrap();
     client.read_exact(&mut vec![0; 8 << 20]).await.unwrap();
-    client
+
+    let mut ticks = interval(Duration::from_millis(100));
+    for round in 0..600 {
+        ticks.tick().await;
+        client.read_exact(&mut [0; 2 << 10]).await.expect("a moving transfer stays open");
+        // By now the proxy's buffers have filled.
+        if round == 10 {
+            has_slowed.update(|count| count + 1);
+        }
+    }
 }
 
+/// The preface, windows of 1 GiB for the streams and the connection, and `GET http://video.test/`.
+const HTTP2_REQUEST: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
+    \0\0\x06\x04\0\0\0\0\0\0\x04\x40\0\0\0\
+    \0\0\x04\x08\0\0\0\0\0\x40\0\0\0\
+    \0\0\x0f\x01\x05\0\0\0\x01\x82\x86\x84\x01\x0avideo.test";
+
 #[tokio::test]
-async fn a_client_that_slows_down_is_evicted_only_once_it_stops() {
+async fn a_client_that_slows_down_is_neither_evicted_nor_timed_out() {
     let video = endless("HTTP/1.1 200 OK\r\nContent-Type: video/mp4\r\n\r\n").await;
     let tunnel = endless("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n").await;
-    let node = Full::start(Duration::from_secs(5)).await;
-    let (bench, control) = (&node.bench, &node.bench.control);
     let directory = tempfile::tempdir().unwrap();
     std::fs::File::create(directory.path().join("file")).unwrap().set_len(1 << 30).unwrap();
+
+    let node = Full::start(Duration::from_secs(7)).await;
+    let control = &node.bench.control;
+    control.set_memory_budget(usize::MAX);
     control.set_file_roots(vec![directory.path().into()]);
-    bench.only_routes(&[
-        ("video.test:http", video.url()),
+    node.bench.only_routes(&[
+        ("video.test:http", json!({"to": video.url(), "body_timeout": "8s"}).to_string()),
         ("tunnel.test:http", tunnel.url()),
         ("files.test:http", format!("file:{}", directory.path().display())),
     ]);
-    control.set_memory_budget(usize::MAX);
 
-    let mut clients = Vec::new();
-    for request in [
-        "GET / HTTP/1.1\r\nHost: video.test\r\n\r\n",
-        "GET / HTTP/1.1\r\nHost: tunnel.test\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n",
-        "GET /file HTTP/1.1\r\nHost: files.test\r\n\r\n",
-    ] {
-        clients.push(fast_start(bench, request).await);
+    let requests = [
+        HTTP2_REQUEST,
+        b"GET / HTTP/1.1\r\nHost: video.test\r\n\r\n",
+        b"GET / HTTP/1.1\r\nHost: tunnel.test\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n",
+        b"GET /file HTTP/1.1\r\nHost: files.test\r\n\r\n",
+    ];
+    let has_slowed = Cell::new(0);
+    let mut clients = join_all(requests.map(|request| slow_down(&node.bench, request, &has_slowed)));
+    let keep_budget_full = async {
+        until("all clients are slow", || has_slowed.get() == requests.len()).await;
+        let open = control.stats().requests;
+        // A charge lapses for a moment whenever a write succeeds. With the peak as its base, the budget does not overflow.
+        let mut peak = 0;
+        for _ in 0..100 {
+            peak = control.stalled_bytes().max(peak);
+            control.set_memory_budget(peak / 20 * 21);
+            sleep(Duration::from_millis(100)).await;
+        }
+        assert_eq!((control.memory_shortages(), control.stats().requests), (0, open));
+    };
+    tokio::select! {
+        _ = &mut clients => panic!("the clients have ended too soon"),
+        () = keep_budget_full => {}
     }
 
-    // 40 KiB/s for 8 s.
-    for round in 0..80 {
-        for client in &mut clients {
-            client.read_exact(&mut [0; 4 << 10]).await.expect("a moving transfer stays open");
-        }
-        if round >= 20 {
-            // The budget is full, and does not overflow.
-            control.set_memory_budget(control.stalled_bytes() / 10 * 11);
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
-    assert_eq!(control.memory_shortages(), 0);
-
+    // The clients stay connected, and read no more.
+    control.set_memory_budget(control.stalled_bytes());
     control.set_stopped_after(SOON_STOPPED);
     until("a stopped transfer is closed", || control.memory_shortages() > 0).await;
 }
