@@ -125,7 +125,11 @@ impl Outflow {
     ) -> Poll<Result<usize, h2::Error>> {
         let limit = self.quota.queue_bytes_max();
         if self.poll_flush(context, stream)?.is_ready() {
-            return poll_room(stream, context, wanted.min(limit));
+            let room = poll_room(stream, context, wanted.min(limit));
+            if room.is_pending() {
+                self.writer.wake_on_drain(context);
+            }
+            return room;
         }
 
         let queued = self.queued_bytes();

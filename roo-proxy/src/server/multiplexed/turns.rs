@@ -28,6 +28,8 @@ struct State {
     waiting: Map<StreamId, Waker>,
     /// The requests in [`Writer::poll_first_held`].
     held: Map<StreamId, Waker>,
+    /// The responses in [`Writer::wake_on_drain`].
+    without_room: Map<StreamId, Waker>,
     /// The stream whose turn it is.
     current: Option<StreamId>,
     /// The task in [`Turns::poll_due`].
@@ -47,6 +49,7 @@ impl Turns {
             is_shared: client.peer.trusted,
             waiting: Map::default(),
             held: Map::default(),
+            without_room: Map::default(),
             current: None,
             connection: None,
             written_bytes: 0,
@@ -93,8 +96,9 @@ impl Turns {
     #[inline]
     pub(crate) fn report_drained(&self, total: u64) {
         let mut state = self.0.borrow_mut();
-        if let bytes @ 1.. = total - std::mem::replace(&mut state.drained_bytes, total) {
-            state.report_progress(bytes as usize);
+        if total > state.drained_bytes {
+            state.drained_bytes = total;
+            state.waiting.values().chain(state.without_room.values()).for_each(Waker::wake_by_ref);
         }
     }
 
@@ -223,6 +227,12 @@ impl Writer {
         Poll::Pending
     }
 
+    /// The response waits for room in the transport's buffer, and not for a turn. It is woken when
+    /// [`Turns::report_drained`] shows that the client still reads.
+    pub(crate) fn wake_on_drain(&self, context: &Context<'_>) {
+        self.state.borrow_mut().without_room.insert(self.id, context.waker().clone());
+    }
+
     /// Counts bytes that the transport has taken, and ends the turn if they were written in one.
     #[inline]
     pub(crate) fn wrote(&mut self, bytes: usize) {
@@ -239,14 +249,15 @@ impl Writer {
         self.state.borrow().scheduler.urgency(self.id, self.sent_bytes)
     }
 
-    /// About how many bytes of other responses were written while this one waited for its turns.
+    /// About how many bytes of other responses were written while this one waited for its turns, or have left the
+    /// kernel's queue while no response could write.
     pub(crate) fn bytes_ahead(&self) -> u64 {
-        self.bytes_ahead
+        self.bytes_ahead + self.state.borrow().drained_bytes
     }
 
     /// Grows whenever this response, or another one while this response waits for its turn, is written.
     pub(crate) fn progress(&self) -> u64 {
-        self.sent_bytes + self.bytes_ahead
+        self.sent_bytes + self.bytes_ahead()
     }
 
     /// After [`Writer::close`]: whether the connection has no other stream.
@@ -258,6 +269,9 @@ impl Writer {
     pub(crate) fn close(&mut self) {
         let mut state = self.state.borrow_mut();
         state.scheduler.close(self.id);
+        if !state.without_room.is_empty() {
+            state.without_room.remove(&self.id);
+        }
         if !state.held.is_empty() {
             state.held.remove(&self.id);
             state.wake_first_held();
