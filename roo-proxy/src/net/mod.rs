@@ -21,8 +21,8 @@ pub(crate) mod machine;
 mod pipe;
 #[cfg(test)]
 mod pipe_test;
-pub(crate) mod quota;
 mod queue_watch;
+pub(crate) mod quota;
 pub(crate) mod relay;
 pub(crate) mod send_queue;
 pub(crate) mod send_rate;

@@ -14,14 +14,14 @@ use super::budget;
 use super::send_queue::SendQueue;
 use super::send_rate::WRITE_BYTES_MIN;
 
-/// The checks within the time after which a transfer counts as stopped. The third check after a write can show progress.
+/// The checks within the time after which a transfer counts as stopped. The second check after a write can show progress.
 const CHECKS: u32 = 5;
 
 pub(super) struct QueueWatch {
     timer: Pin<Box<Sleep>>,
     /// The bytes that had been written at the last check.
     sent: u64,
-    /// The length of the queue at the last check. It is only measured if nothing was written since the check before.
+    /// The length of the queue at the last check.
     queued: Option<u32>,
     /// What the client has taken from the queue while nothing was written.
     drained: u64,
@@ -42,8 +42,11 @@ impl QueueWatch {
         while self.timer.as_mut().poll(&mut Context::from_waker(context.waker())).is_ready() {
             self.timer.as_mut().reset(Instant::now() + interval());
 
-            let queued = if sent == self.sent { SendQueue::of(socket).ok().map(|queue| queue.bytes) } else { None };
-            if let (Some(before), Some(now)) = (self.queued, queued) {
+            let queued = SendQueue::of(socket).ok().map(|queue| queue.bytes);
+            // A write counts by itself. Counting it here would keep a paused stream open beside a busy stream.
+            if sent == self.sent
+                && let (Some(before), Some(now)) = (self.queued, queued)
+            {
                 self.drained += u64::from(before.saturating_sub(now));
             }
             self.sent = sent;

@@ -6,9 +6,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 
+use bytes::Buf;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use socket2::SockRef;
-use bytes::Buf;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
@@ -54,10 +54,7 @@ impl SendQueue {
         if response[STATE_AT] == TCP_LISTEN {
             return Err(io::ErrorKind::NotConnected.into());
         }
-        Ok(SendQueue {
-            bytes: (&response[WRITE_QUEUE_AT..]).get_u32_ne(),
-            unanswered: response[RETRANSMISSIONS_AT],
-        })
+        Ok(SendQueue { bytes: (&response[WRITE_QUEUE_AT..]).get_u32_ne(), unanswered: response[RETRANSMISSIONS_AT] })
     }
 }
 

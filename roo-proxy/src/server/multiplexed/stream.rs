@@ -79,9 +79,9 @@ pub(crate) trait RequestStream {
 
     fn writer(&self) -> &Writer;
 
-    /// About how many bytes of other responses were sent while this one waited for its turns.
+    /// About how many bytes have left ahead of the next piece of this response. Its own queued bytes are among them.
     fn bytes_ahead(&self) -> u64 {
-        self.writer().bytes_ahead()
+        self.writer().progress()
     }
 
     /// Leaves room that was asked for, and is not needed, to the other streams.
