@@ -12,11 +12,15 @@ from aioquic.asyncio import QuicConnectionProtocol, connect
 from aioquic.h3.connection import H3_ALPN, H3Connection
 from aioquic.h3.events import HeadersReceived
 from aioquic.quic.configuration import QuicConfiguration
+from aioquic.quic.events import ConnectionTerminated, StreamReset
 from application import CLIENT_FRAME, PIECE, SERVER_FRAME
 from phones import Cut, Refused
 
 HTTPS_PORT = 8443
 PICTURES = 500
+READ_AHEAD_BYTES = 32_768
+# Twice the time for which Roo lets a large transfer wait for memory.
+SILENCE_SECONDS = 60
 TLS = ssl.create_default_context()
 TLS.check_hostname = False
 TLS.verify_mode = ssl.CERT_NONE
@@ -32,6 +36,8 @@ async def request(address, host, line, headers):
     await asyncio.get_running_loop().sock_connect(connection, (address, HTTPS_PORT))
 
     reader, writer = await asyncio.open_connection(sock=connection, ssl=TLS, server_hostname=host)
+    # By default asyncio reads 256 KiB ahead. On a busy event loop, a slow client is then silent for over 10 s.
+    writer.transport.set_read_buffer_limits(high=READ_AHEAD_BYTES)
     try:
         writer.write("\r\n".join([f"{line} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
         yield reader, writer
@@ -124,27 +130,31 @@ class Http3Client(QuicConnectionProtocol):
         super().__init__(*arguments, **options)
         self.http = H3Connection(self._quic)
         self.delay = 0
-        self.status = None
-        self.ended = asyncio.Event()
+        self.events = asyncio.Queue()
 
     def datagram_received(self, data, addr):
         asyncio.get_running_loop().call_later(self.delay, super().datagram_received, data, addr)
 
     def quic_event_received(self, event):
+        if isinstance(event, ConnectionTerminated | StreamReset):
+            self.events.put_nowait(event)
         for received in self.http.handle_event(event):
-            if isinstance(received, HeadersReceived):
-                self.status = dict(received.headers)[b":status"]
-            if getattr(received, "stream_ended", False):
-                self.ended.set()
+            self.events.put_nowait(received)
 
     async def get(self, path):
         target = [(b":method", b"GET"), (b":scheme", b"https"), (b":authority", b"app.localhost"), (b":path", path)]
         self.http.send_headers(0, [*target, (b"accept-encoding", b"gzip, br")], end_stream=True)
         self.transmit()
 
-        await asyncio.wait_for(self.ended.wait(), 60)
-        if self.status != b"200":
-            raise Refused(self.status)
+        # The whole response has no deadline, because its speed depends on how busy the clients' event loop is.
+        while True:
+            event = await asyncio.wait_for(self.events.get(), SILENCE_SECONDS)
+            if isinstance(event, ConnectionTerminated | StreamReset):
+                raise Cut(event)
+            if isinstance(event, HeadersReceived) and (b":status", b"200") not in event.headers:
+                raise Refused(event.headers)
+            if event.stream_ended:
+                return
 
 
 async def http3(address, pause):
