@@ -13,10 +13,10 @@ def visit_as_ann(host):
 
 def the_headline_follows_a_repair(page):
     NODE.route("shop.test:http", UPSTREAM.replace("http:", "https:"))
-    assert NODE.visit("shop.test") >= 500
+    until("the broken route is served", lambda: NODE.visit("shop.test") >= 500)
     until("the failure is counted", lambda: NODE.get("/roo/v1/traffic")["recent"]["errors"])
     NODE.route("shop.test:http", PROTECTED)
-    assert visit_as_ann("shop.test") == 200
+    until("the repaired route is served", lambda: visit_as_ann("shop.test") == 200)
     until("no problem is left", lambda: not NODE.get("/roo/v1/attention")["findings"])
 
     page.goto(NODE.url, wait_until="networkidle")
