@@ -36,7 +36,7 @@ async def request(address, host, line, headers):
     await asyncio.get_running_loop().sock_connect(connection, (address, HTTPS_PORT))
 
     reader, writer = await asyncio.open_connection(sock=connection, ssl=TLS, server_hostname=host)
-    # By default asyncio reads 256 KiB ahead. On a busy event loop, a slow client is then silent for over 10 s.
+    # By default asyncio reads 256 KiB ahead. On a busy event loop, Roo could then count a slow client as stopped.
     writer.transport.set_read_buffer_limits(high=READ_AHEAD_BYTES)
     try:
         writer.write("\r\n".join([f"{line} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
