@@ -5,7 +5,6 @@
 
 import http.client
 import shutil
-import socket
 import statistics
 import subprocess
 import sys
@@ -16,7 +15,9 @@ from pathlib import Path
 from playwright.sync_api import Browser, sync_playwright
 
 sys.path.append(str(Path(__file__).parents[1] / "e2e/browser"))
+sys.path.append(str(Path(__file__).parents[1] / "support"))
 import traffic_files
+from roo_tests import free_port
 
 ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 9
 RULES = [f"service-{number:04}.shop.example:http" for number in range(1000)]
@@ -50,11 +51,6 @@ FILES = """
   .filter(entry => entry.entryType === "navigation" || entry.name.includes("/roo/ui/"))
   .map(entry => entry.toJSON())
 """
-
-
-def free_address():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 def wait_until_ready(api):
@@ -119,7 +115,7 @@ def history(browser: Browser, api: str, data_dir: Path) -> None:
 
 
 def main(binary):
-    api = free_address()
+    api = f"127.0.0.1:{free_port()}"
     listeners = [f"--{name}=127.0.0.1:0" for name in ("http", "https", "raft")]
     command = [Path(binary).resolve(), "dev", "--acme-directory=internal", f"--api={api}", *listeners]
     with tempfile.TemporaryDirectory() as directory, sync_playwright() as playwright:

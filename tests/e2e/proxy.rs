@@ -11,6 +11,7 @@ use crate::support::api::{request, send};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::https::Https;
+use crate::support::ports::free_address;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
@@ -148,7 +149,7 @@ async fn only_routed_names_are_served() -> Result<()> {
 #[tokio::test]
 async fn a_failing_upstream_has_a_reason() -> Result<()> {
     let context = Context::new();
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let closed = free_address()?;
     let (node, https) = serving(&context, "down.localhost", &format!("http://{closed}")).await?;
     let answer = https.get(node.https, "down.localhost", "/").await?;
     ensure!(answer.status == 502 && answer.header("roo-error") == "upstream-refused", "{answer:?}");

@@ -1,12 +1,20 @@
-"""What the Python tests share: waiting, HTTP requests, and a client for a node."""
+"""What the Python tests share: waiting, ports, HTTP requests, and a client for a node."""
 
 import contextlib
 import http.client
 import json
+import os
+import socket
 import time
 from urllib.parse import quote
 
 PATIENCE = 120
+
+# Above the ports of `src/ports.rs`, and below Linux's ephemeral range, which begins at 32768.
+PORTS = range(30_000, 32_768)
+# Each process starts at another place in the range.
+PORT_OFFSET = os.getpid() * 7919 % len(PORTS)
+UNUSED_PORTS = iter([*PORTS[PORT_OFFSET:], *PORTS[:PORT_OFFSET]])
 
 
 class Stuck(AssertionError):
@@ -26,6 +34,17 @@ def until(what, condition, seconds=PATIENCE, retried=(OSError, http.client.HTTPE
             raise Stuck(f"timed out waiting until {what}") from error
         time.sleep(pause)
         pause = min(1.5 * pause, 0.1)
+
+
+def free_port():
+    """A port on 127.0.0.1 for a server that starts later, or that restarts.
+
+    A port from `bind(0)` is ephemeral: while the server is down, the kernel may give that port to a client's socket.
+    """
+    for port in UNUSED_PORTS:
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise Stuck(f"no port in {PORTS} is free")
 
 
 def exchange(address, method, target, body=None, headers=None, source=None, timeout=PATIENCE):

@@ -9,7 +9,7 @@ import ssl
 import subprocess
 from urllib.parse import parse_qsl, quote, urljoin, urlsplit
 
-from harness import CA, HERE, ORIGIN, PATIENCE, PORT, SETUP, command, until
+from harness import CA, HERE, ORIGIN, PATIENCE, PORT, SETUP, command, free_port, until
 
 LINK = re.compile(r"""\s(?:href|src)=(?:"([^"]+)"|'([^']+)')|url\(["']?([^"')\s]+)""")
 # These change the state, so that the second request would differ, or they call other hosts.
@@ -25,8 +25,7 @@ PHP = f"""
 @contextlib.contextmanager
 def nginx(server):
     """Debian's own snippet runs the scripts. Yields the port."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_port()
     temporary = "".join(
         f"{kind}_temp_path {HERE}/temp;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     )

@@ -26,6 +26,7 @@ USER, PASSWORD = "ann", "password"
 ORIGIN_WITH_PASSWORD = ORIGIN.replace("//", f"//{USER}:{PASSWORD}@")
 PATIENCE = 180
 until = functools.partial(roo_tests.until, seconds=PATIENCE)
+free_port = roo_tests.free_port
 
 TOOLS = Path.home() / ".cache/roo/tools"
 CONDA = [str(TOOLS / package / "bin") for package in ("gitea", "minio-server")]
@@ -112,8 +113,3 @@ def routed(words, scheme="http", **variables):
         roo("route", "add", "localhost:https", f"{scheme}://127.0.0.1:{PORT}")
         roo("route", "wait", "localhost", "--timeout", f"{PATIENCE}s")
         yield
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]

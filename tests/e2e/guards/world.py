@@ -1,6 +1,5 @@
 """A node, its applications and a mock Docker engine, all on loopback."""
 
-import contextlib
 import hashlib
 import http.client
 import http.server
@@ -8,7 +7,6 @@ import json
 import queue
 import re
 import shutil
-import socket
 import socketserver
 import subprocess
 import sys
@@ -17,7 +15,7 @@ import urllib.parse
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
-from roo_tests import Node, Stuck, send, until
+from roo_tests import Node, Stuck, free_port, send, until
 
 SECRET = "the secret of this test"
 NETWORK, CONTAINER_ADDRESS = "n" * 64, "127.0.1.20"
@@ -134,9 +132,7 @@ class NodeProcess(Node):
 
     def __init__(self, binary, folder, engine):
         self.binary, self.folder, self.engine, self.process = binary, folder, engine, None
-        with contextlib.ExitStack() as stack:
-            sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(5)]
-            api, plain, https, raft, dns = (f"127.0.0.1:{one.getsockname()[1]}" for one in sockets)
+        api, plain, https, raft, dns = (f"127.0.0.1:{free_port()}" for _ in range(5))
         self.environment = {"ROO_SECRET": SECRET}
         token = subprocess.check_output([binary, "token"], env=self.environment, text=True).strip()
         super().__init__(api, plain, token, https=https, raft=raft, dns=dns)
