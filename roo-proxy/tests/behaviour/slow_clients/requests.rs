@@ -170,10 +170,12 @@ async fn an_upload_that_gets_no_length_for_a_lack_of_space_may_be_retried() {
 
 #[tokio::test]
 async fn a_body_that_outgrows_the_space_is_streamed_whole() {
-    let (upstream, body) = (Upstream::echo("a").await, content(3 << 20));
+    let (upstream, body) = (Upstream::echo("a").await, content(10 << 20));
     let (bench, directory) = start(Config::default(), &json!({"to": upstream.url()}));
     bench.control.set_buffer_directory(directory.path().into(), 1 << 20, 0);
-    bench.control.set_memory_budget(3 << 20);
+    // A large body may take 7.5 MiB of this budget. The budget must also hold a socket's receive buffer, which Linux grows
+    // to as much as 32 MiB. Otherwise the transfer is closed when it first waits for its receiver.
+    bench.control.set_memory_budget(40 << 20);
     for version in VERSIONS {
         let call = Call::open(&bench, version, "POST", &[("content-type", "multipart/form-data")]).await;
         let seen = call.send(&body).await.seen().await;
