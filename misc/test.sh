@@ -46,7 +46,8 @@ run() {
     acme) suite issuing --test-threads=4 ;;
     raft) suite cluster --test-threads=4 ;;
     main) only=$main_modules suite e2e --test-threads=4 ;;
-    e2e) except=${mode:+$main_modules} suite e2e --test-threads=4 ;;
+    # With four threads, two cores are idle for about 15 % of this part.
+    e2e) except=${mode:+$main_modules} suite e2e --test-threads=6 ;;
     corpus) suite corpus --nocapture --test-threads=8 ;;
     tls) misc/isolate.sh misc/tls-test.sh ;;
     siege) suite siege --nocapture --test-threads=1 ;;

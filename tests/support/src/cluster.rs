@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -288,11 +289,17 @@ fn known_lines(log: &Path) -> Result<usize> {
     Ok(text.lines().count())
 }
 
-/// The token that belongs to [`SECRET`].
+/// The token that belongs to [`SECRET`]. A test program derives the token once, because each run of `roo` takes 30 ms.
 pub fn token() -> Result<String> {
+    static TOKEN: OnceLock<String> = OnceLock::new();
+    if let Some(token) = TOKEN.get() {
+        return Ok(token.clone());
+    }
+
     let output = std::process::Command::new(roo_bin()).args(["token", "--secret", SECRET]).output()?;
     ensure!(output.status.success(), "roo token: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    let printed = String::from_utf8(output.stdout)?;
+    Ok(TOKEN.get_or_init(|| printed.trim().to_owned()).clone())
 }
 
 /// The last lines of a log.
