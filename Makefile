@@ -57,7 +57,8 @@ lint:
 # What CI runs, plus API documentation, dependency licences, advisories and the crates' released items. Changes no file; `make fix` does.
 verify: lint
 	misc/verify.sh
-	misc/test.sh --all
+	$(MAKE) test
+	misc/test.sh --rest
 
 fix:
 	$(CARGO) fmt --all
