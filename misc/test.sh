@@ -12,12 +12,15 @@ cd "$(dirname "$0")/.." || exit
 . misc/parts.sh
 
 # Most parts wait more than they compute, so these lanes run side by side. The parts of a lane run in order.
-core_lanes=("units" "proxy docker acme raft main")
-rest_lanes=("e2e" "tls corpus scripts chaos")
+# `raft` and `main` wait most, so they run while `units` still keeps the CPU busy.
+core_lanes=("units" "raft main docker acme proxy")
+rest_lanes=("e2e" "tls corpus scripts chaos quorum")
 # These send requests at a fixed rate or measure latency. Without spare CPU they overload the nodes, so they run alone.
 alone="swarm siege"
 # The modules of `e2e` that the part `main` runs.
 main_modules='^(main_job|released_data)::'
+# The module of `siege` that the part `quorum` runs. Its tests check no latency, and mostly wait for the nodes' timers.
+quorum_module='^quorum::'
 
 # suite TARGET OPTION...: runs the tests of a cargo target or of `units`, without those whose needs this machine lacks.
 # The variables `only` and `except` select tests by a regular expression.
@@ -50,7 +53,8 @@ run() {
     e2e) except=${mode:+$main_modules} suite e2e --test-threads=6 ;;
     corpus) suite corpus --nocapture --test-threads=8 ;;
     tls) misc/isolate.sh misc/tls-test.sh ;;
-    siege) suite siege --nocapture --test-threads=1 ;;
+    quorum) only=$quorum_module suite siege --nocapture --test-threads=1 ;;
+    siege) except=${mode:+$quorum_module} suite siege --nocapture --test-threads=1 ;;
     chaos) suite chaos --nocapture --test-threads=1 ;;
     swarm) swarm_tests ;;
   esac
