@@ -33,7 +33,9 @@ pub(super) fn read(input: &Input<'_>) -> Result<Parsed> {
         (Kind::Map | Kind::MultiMap, _) if field.entry_name() == Some("Name") => headers(input),
         (Kind::Map | Kind::MultiMap, _) => {
             let entries = input.entries()?.into_iter().map(|(name, value)| Ok((name, scalar(&value)?)));
-            entries.collect::<Result<Vec<_>>>().map(Parsed::object)
+            let map = Parsed::object(entries.collect::<Result<Vec<_>>>()?);
+            field.check_object.map_or(Ok(()), |check| check(input, &map))?;
+            Ok(map)
         }
         (Kind::Users, _) => read_users(input),
         (Kind::Conditions, _) => read_conditions(input),

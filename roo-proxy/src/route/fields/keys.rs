@@ -20,6 +20,7 @@ keys! {
     BODY_TIMEOUT: Duration = "body_timeout";
     TUNNEL_TIMEOUT: Duration = "tunnel_timeout";
     IDLE_TIMEOUT: Duration = "idle_timeout";
+    CDN_CACHE: bool = "cdn_cache";
 
     CLIENT_CRL: Option<String> = "client_tls.crl";
     CERTIFICATE_ISSUER: Option<String> = "certificate_issuer";
@@ -41,6 +42,7 @@ keys! {
     FILES_HEADERS: Vec<(HeaderName, HeaderValue)> = "files.headers";
     FILES_FALLBACK: Option<String> = "files.fallback";
     FILES_NOT_FOUND: String = "files.not_found";
+    ACCEL_REDIRECT: Vec<(String, String)> = "accel_redirect";
     RESPOND_BODY: Option<String> = "respond.body";
     RESPOND_STATUS: StatusCode = "respond.status";
     RESPOND_TYPE: HeaderValue = "respond.type";
@@ -70,6 +72,7 @@ keys! {
     BAN_FOR: Duration = "ban.for";
     BAN_DRY_RUN: bool = "ban.dry_run";
     MAX_IN_FLIGHT_PER_INSTANCE: Option<u32> = "max_in_flight_per_instance";
+    MAX_IN_FLIGHT_PER_CLIENT: Option<u32> = "max_in_flight_per_client";
     QUEUE_TIMEOUT: Option<Duration> = "queue.timeout";
     QUEUE_SIZE: u32 = "queue.size";
 

@@ -64,7 +64,8 @@ impl Field {
         Field { read_value: Some(read), ..self }
     }
 
-    /// Checks that the children of an object fit together. Defaults are not filled in yet, and required children may be missing.
+    /// Checks the names of a map, or that the children of an object fit together.
+    /// Defaults are not filled in yet, and required children may be missing.
     pub(super) fn checked_by(self, check: CheckObject) -> Field {
         Field { check_object: Some(check), ..self }
     }

@@ -102,6 +102,9 @@ fn forwarding() -> Vec<Field> {
             .value("VERSION").with_stream_label("proxy-protocol").on(HTTP_AND_TCP),
         row("protocol", Choice(&["http/1.1", "h2"]), "`h2` uses [HTTP/2](../how-to/grpc-websockets.md) to all destinations")
             .falls_back_to("http/1.1").value("PROTOCOL"),
+        // No named policy can have it: a policy that makes all sites cacheable must not publish the protected ones.
+        row("cdn_cache", Flag, "let [caches in front of Roo](headers.md#caches-in-front-of-roo) keep responses that needed a login or a listed address")
+            .since_level(8),
     ]
 }
 
@@ -233,6 +236,9 @@ fn content() -> Vec<Field> {
             .read_by(files::path::page),
         row("files.not_found", Text, "the page that is sent with a 404, if it exists").falls_back_to("/404.html").value("PATH").example("/missing.html")
             .read_by(files::path::page),
+        row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
+            .entry("prefix").value("PREFIX=DIR").merged(Entries).admin_only().since_level(8)
+            .example(r#"{"/protected/": "/srv/app/private"}"#).read_by(files::source::root).checked_by(files::accel_redirect::check),
         row("respond", Object, "answers with a [fixed response](../how-to/static-sites.md#fixed-responses)").short_for("body").limiting().instead_of_to().since_level(3)
             .checked_by(respond::check),
         row("respond.body", Text, "answer every request with this text, of up to 8 KiB")
@@ -417,6 +423,8 @@ fn limits() -> Vec<Field> {
             .with_label("roo.limit.in-flight").merged(Min).limit().confirm_loss("in-flight-limit", "its limit on requests in flight").example("100"),
         row("max_in_flight_per_instance", COUNT, "requests in flight per instance and node; more go to another instance, are queued or get 503")
             .merged(Min).since_level(4).example("8"),
+        row("max_in_flight_per_client", number(1, 1_000_000), "requests in flight per client and node; more get 429")
+            .merged(Min).limit().confirm_loss("client-in-flight-limit", "its limit on each client's requests in flight").since_level(8).example("20"),
         row("queue", Object, "a [queue](../how-to/load-balancing.md#queue) for requests over `max_in_flight` or `max_in_flight_per_instance`")
             .short_for("timeout").since_level(4),
         row("queue.timeout", duration(MILLISECOND, HOUR), "queue requests over an in-flight limit for up to this time").required().example("10s"),

@@ -1,5 +1,6 @@
 //! Static files: the destinations `site:NAME` and `file:/PATH`, and the published sites that a proxy holds in memory.
 
+pub(crate) mod accel_redirect;
 pub(crate) mod directory;
 pub(crate) mod media_type;
 pub(crate) mod path;

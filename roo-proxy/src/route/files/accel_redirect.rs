@@ -1,0 +1,37 @@
+//! The field `accel_redirect`: path prefixes, each with the directory of the files that an application may name below it.
+
+use std::collections::HashSet;
+
+use crate::parse::shortened;
+use crate::route::input::{Input, Result};
+use crate::route::parsed::Parsed;
+
+const PREFIX_BYTES_MAX: usize = 1024;
+
+/// The segments of a decoded path. Applications join paths carelessly, so `/a//b/./c` has the same segments as `/a/b/c`.
+pub(crate) fn segments(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|segment| !matches!(*segment, "" | "."))
+}
+
+/// Checks the prefixes of the map.
+pub(in crate::route) fn check(input: &Input<'_>, map: &Parsed) -> Result<()> {
+    let mut seen = HashSet::new();
+    for (prefix, _) in map.members() {
+        let fix = if !is_prefix(prefix) {
+            "write a decoded path that starts with /, such as /protected/, without .. segments or the signs ?*%"
+        } else if !seen.insert(Vec::from_iter(segments(prefix))) {
+            "another prefix is the same path, so keep one of them"
+        } else {
+            continue;
+        };
+        return Err(input.fault(format!("has the prefix {:?}: {fix}", shortened(prefix))));
+    }
+    Ok(())
+}
+
+fn is_prefix(text: &str) -> bool {
+    text.starts_with('/')
+        && text.len() <= PREFIX_BYTES_MAX
+        && !text.contains(|sign: char| "?*%".contains(sign) || sign.is_control())
+        && segments(text).all(|segment| segment != "..")
+}
