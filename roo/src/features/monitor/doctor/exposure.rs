@@ -24,13 +24,10 @@ pub(super) struct Exposure {
     listeners: Vec<u16>,
     swarm: Swarm,
     /// See [`roo_docker::proxied_ipv6_ports`].
-    #[serde(default)]
     proxied_ipv6_ports: Vec<u16>,
     /// Whether no visitor has come through those ports' relay yet. The machine may have no IPv6 at all.
-    #[serde(default)]
     is_ipv6_unused: bool,
     /// Whether Docker has listed the container's ports. `None` outside a container.
-    #[serde(default)]
     knows_ports: Option<bool>,
 }
 

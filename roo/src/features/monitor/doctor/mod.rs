@@ -172,11 +172,9 @@ struct Report {
     exposure: Exposure,
     descriptors: Option<Finding>,
     slow_disk: Option<Finding>,
-    #[serde(default)]
     unpublished_ports: Vec<Finding>,
     /// Empty, except from nodes of 0.6.0. The status of the route has the same.
     unresolved: Vec<Finding>,
-    #[serde(default)]
     web_roots: Vec<Finding>,
 }
 

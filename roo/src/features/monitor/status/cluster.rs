@@ -9,7 +9,7 @@ use roo_kv::{CallError, NodeId, Store};
 use tokio::time::Instant;
 
 use super::node::{self, NodeFacts, NodeResponse, Seen};
-use super::{legacy, reports};
+use super::reports;
 use crate::features::monitor::Selection;
 use crate::features::monitor::calls::{self, Node, NodeResponses};
 use crate::features::monitor::finding::Finding;
@@ -90,9 +90,6 @@ async fn add_reports(store: &Store, answers: &mut [(Node, Received)]) {
 }
 
 async fn ask(store: &Store, node: NodeId, selection: &Selection, timeout: Duration) -> Result<Received, CallError> {
-    let facts = match calls::ask::<NodeResponse>(store, node, node::TOPIC, selection, timeout).await {
-        Err(CallError::UnknownTopic { .. }) => legacy::ask(store, node, selection, timeout).await?,
-        response => response?.into(),
-    };
-    Ok(Received { facts, at: Instant::now() })
+    let response: NodeResponse = calls::ask(store, node, node::TOPIC, selection, timeout).await?;
+    Ok(Received { facts: response.into(), at: Instant::now() })
 }

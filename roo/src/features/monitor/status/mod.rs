@@ -4,7 +4,6 @@
 mod causes;
 mod cluster;
 pub(super) mod decide;
-mod legacy;
 mod node;
 pub(super) mod outcomes;
 mod reports;
@@ -41,10 +40,9 @@ use crate::store::keys;
 const ROUTES_NAMED_MAX: usize = 5;
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    legacy::serve(monitor);
     reports::serve(monitor);
     calls::serve(monitor, node::TOPIC, |monitor, selection: Selection| async move {
-        node::NodeResponse::from(monitor.own_facts(&selection, true).await)
+        node::NodeResponse::from(monitor.own_facts(&selection).await)
     });
 }
 

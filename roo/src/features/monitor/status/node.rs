@@ -24,8 +24,8 @@ pub(crate) const ITEMS_MAX: usize = 200;
 const RULE_BYTES_MAX: usize = 750 << 10;
 /// Rules that are down have their errors while this much is free. The others are still counted.
 const ERROR_BYTES_MAX: usize = 300 << 10;
-/// For new connections to failing instances, and for the workers' last errors. A slower result is in the next answer.
-pub(super) const PROXY_TIMEOUT: Duration = Duration::from_millis(500);
+/// For new connections to failing instances. A slower result is in the next answer.
+const PROXY_TIMEOUT: Duration = Duration::from_millis(500);
 
 static IS_IN_CONTAINER: LazyLock<bool> = LazyLock::new(roo_docker::has_own_loopback);
 
@@ -56,9 +56,9 @@ pub(crate) struct Seen {
     /// The recent requests and 5xx responses.
     pub(crate) requests: u64,
     pub(crate) errors: u64,
-    /// The status and the error code of the last of those. Only nodes of 0.7.0 read it.
+    /// Always `None`. It keeps its place in the released message.
     pub(super) last_error: Option<(u16, String)>,
-    /// Nodes of 0.7.0 do not know it, so a [`NodeResponse`] carries it separately.
+    /// A [`NodeResponse`] carries it separately.
     #[serde(skip)]
     pub(super) recent: Recent,
 }
@@ -98,6 +98,7 @@ impl From<NodeResponse> for NodeFacts {
 }
 
 impl Recent {
+    #[cfg(test)]
     pub(crate) fn of_summary(summary: Option<Summary>) -> Self {
         Self { evidence: Vec::from_iter(summary), ..Self::default() }
     }
@@ -186,13 +187,9 @@ impl NodeFacts {
 }
 
 impl Monitor {
-    pub(super) async fn own_facts(&self, selection: &Selection, reconnects: bool) -> NodeFacts {
+    pub(super) async fn own_facts(&self, selection: &Selection) -> NodeFacts {
         let control = &self.control;
-        let reconnect = async {
-            if reconnects {
-                control.connect_to_failing_instances().await
-            }
-        };
+        let reconnect = control.connect_to_failing_instances();
         let (_, directories) = tokio::join!(timeout(PROXY_TIMEOUT, reconnect), control.directory_faults());
         let mut facts = NodeFacts { findings: self.own_findings(selection), ..NodeFacts::default() };
         let ports = self.failed_ports().into_iter();

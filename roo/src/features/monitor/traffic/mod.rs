@@ -29,7 +29,7 @@ use crate::store::clock::since_epoch;
 
 const TOPIC: &str = "traffic/2";
 /// The question is a [`Ranking`], and the answer a count by route.
-pub(super) const SCORES_TOPIC: &str = "traffic-scores/1";
+const SCORES_TOPIC: &str = "traffic-scores/1";
 
 /// The seconds that `recent` totals cover at most.
 const RECENT: u64 = 300;
