@@ -8,12 +8,14 @@ use parking_lot::Mutex;
 use roo_proxy::HostPattern;
 use tokio::time::Instant;
 
+use crate::model::check::Check;
+
 /// Requests can cause problems of routes, so those are limited in number and expire.
 const OF_ROUTES_MAX: usize = 100;
 const OF_ROUTES_TTL: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Problem {
+pub(crate) struct TaskProblem {
     /// The routes that have it. If there are none, the node has it, and `message` follows the node's name.
     pub(crate) hosts: Vec<HostPattern>,
     pub(crate) is_error: bool,
@@ -21,16 +23,16 @@ pub(crate) struct Problem {
     pub(crate) fix: &'static str,
 }
 
-/// The name of the check, and the subject, which may be empty.
-type Id = (&'static str, String);
+/// The check, and the subject, which may be empty.
+type Id = (Check, String);
 
 /// Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Problems(Arc<Mutex<BTreeMap<Id, (Instant, Problem)>>>);
+pub(crate) struct Problems(Arc<Mutex<BTreeMap<Id, (Instant, TaskProblem)>>>);
 
 impl Problems {
     /// Returns the problem that it replaces.
-    pub(crate) fn set(&self, check: &'static str, subject: &str, problem: Problem) -> Option<Problem> {
+    pub(crate) fn set(&self, check: Check, subject: &str, problem: TaskProblem) -> Option<TaskProblem> {
         let (mut all, id) = (self.0.lock(), (check, subject.to_owned()));
         all.retain(|_, entry| is_current(entry));
         let previous = all.remove(&id).map(|(_, problem)| problem);
@@ -41,11 +43,11 @@ impl Problems {
     }
 
     /// Returns whether there was a problem.
-    pub(crate) fn clear(&self, check: &'static str, subject: &str) -> bool {
+    pub(crate) fn clear(&self, check: Check, subject: &str) -> bool {
         self.0.lock().remove(&(check, subject.to_owned())).is_some()
     }
 
-    pub(crate) fn list(&self) -> Vec<(Id, Problem)> {
+    pub(crate) fn list(&self) -> Vec<(Id, TaskProblem)> {
         let all = self.0.lock();
         all.iter()
             .filter(|(_, entry)| is_current(entry))
@@ -54,7 +56,7 @@ impl Problems {
     }
 }
 
-fn is_current((at, problem): &(Instant, Problem)) -> bool {
+fn is_current((at, problem): &(Instant, TaskProblem)) -> bool {
     problem.hosts.is_empty() || at.elapsed() < OF_ROUTES_TTL
 }
 
@@ -65,14 +67,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_problems_of_routes_are_limited_and_expire() {
         let problems = Problems::default();
-        let of_route = Problem { hosts: vec!["app.test".parse().expect("a host")], ..Problem::default() };
+        let of_route = TaskProblem { hosts: vec!["app.test".parse().expect("a host")], ..TaskProblem::default() };
         for number in 0..2 * OF_ROUTES_MAX {
-            problems.set("domain", &number.to_string(), of_route.clone());
+            problems.set(Check::Domain, &number.to_string(), of_route.clone());
         }
-        problems.set("update", "list", Problem::default());
+        problems.set(Check::Update, "list", TaskProblem::default());
         assert_eq!(problems.list().len(), OF_ROUTES_MAX + 1);
         tokio::time::advance(OF_ROUTES_TTL).await;
         assert_eq!(problems.list().len(), 1);
-        assert!(problems.clear("update", "list") && problems.list().is_empty());
+        assert!(problems.clear(Check::Update, "list") && problems.list().is_empty());
     }
 }

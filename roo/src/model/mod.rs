@@ -7,6 +7,7 @@
 //!   from a list that may grow is a `String` with `extend("enum" = …)`.
 
 pub(crate) mod access;
+pub(crate) mod check;
 pub(crate) mod domains;
 pub(crate) mod readiness;
 pub(crate) mod store;

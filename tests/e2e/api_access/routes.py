@@ -66,6 +66,7 @@ TABLE = {
     "GET /metrics": Row(N.SUMMARY),
     "GET /roo/v1/status": Row(N.SUMMARY),
     "GET /roo/v1/attention": Row(N.SUMMARY),
+    "GET /roo/v1/checks": Row(N.ANY),
     "GET /roo/v1/nodes": Row(N.ANY),
     "POST /roo/v1/join": Row(N.ANY, body="{}"),
     "GET /roo/v1/ca": Row(N.ANY),

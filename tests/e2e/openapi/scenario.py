@@ -108,6 +108,7 @@ def routes(call):
     call("listRoutes", search="shop", limit=1)
     call("listRoutes", traffic=1, sort="errors")
     call("diagnose", skip="dns")
+    call("listChecks")
     call("listPolicies")
     call("rollBack", RULE, version=1, prev_revision=1, status=412)
     call("rollBack", RULE)

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use roo_kv::Store;
 
 use crate::context::Context;
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
+use crate::model::check::Check;
 use crate::store::disk_reserve;
 
 /// The reserve grows with the store.
@@ -15,19 +16,19 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
 const SHORTAGE_TTL: Duration = Duration::from_mins(10);
 
 const NO_SPACE: Shortage = Shortage::new(
-    "buffers",
+    Check::Buffers,
     "has lacked space to buffer uploads in the last 10 minutes, and has streamed or refused them",
     "free disk space in the data directory, or raise --buffer-bytes; it also takes one file per 8 --connections",
 );
 const NO_MEMORY: Shortage = Shortage::new(
-    "memory",
+    Check::Memory,
     "has refused or closed transfers for lack of memory in the last 10 minutes",
     "give the node more memory and restart it, or raise --memory-budget if you have set it",
 );
 
 /// A problem that lasts for [`SHORTAGE_TTL`] after one of the proxy's counters has grown.
 struct Shortage {
-    check: &'static str,
+    check: Check,
     message: &'static str,
     fix: &'static str,
     count: u64,
@@ -35,7 +36,7 @@ struct Shortage {
 }
 
 impl Shortage {
-    const fn new(check: &'static str, message: &'static str, fix: &'static str) -> Self {
+    const fn new(check: Check, message: &'static str, fix: &'static str) -> Self {
         Self { check, message, fix, count: 0, last_seen: None }
     }
 
@@ -45,7 +46,7 @@ impl Shortage {
             self.count = count;
             self.last_seen = Some(Instant::now());
 
-            let problem = Problem { message: self.message.to_owned(), fix: self.fix, ..Problem::default() };
+            let problem = TaskProblem { message: self.message.to_owned(), fix: self.fix, ..TaskProblem::default() };
             if problems.set(self.check, &node(), problem).is_none() {
                 tracing::warn!("this node {}; {}", self.message, self.fix);
             }

@@ -13,8 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::context::Context;
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
 use crate::features::cluster::restore;
+use crate::model::check::Check;
 use crate::store::loading::Loading;
 
 /// Exists from the first start with `--apply` until the file is applied, so that a restart in between waits too.
@@ -94,10 +95,10 @@ impl Opening {
         if timeout(QUIET_WAIT, &mut event).await.is_err() {
             tracing::warn!("serving no requests, because {cause}; {fix}");
             let message = format!("serves no requests, because {cause}");
-            self.problems.set("node", "", Problem { is_error: true, message, fix, ..Problem::default() });
+            self.problems.set(Check::Node, "", TaskProblem { is_error: true, message, fix, ..TaskProblem::default() });
             self.is_stalled.cancel();
             event.await;
-            self.problems.clear("node", "");
+            self.problems.clear(Check::Node, "");
         }
         self.loading.catch_up().await;
     }

@@ -1,8 +1,9 @@
 //! Reports how the updates of CrowdSec's decisions, address lists and the country database fare.
 
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
+use crate::model::check::Check;
 
-const CHECK: &str = "update";
+const CHECK: Check = Check::Update;
 const FIX: &str = "correct the source or its setting; until then any former version stays in use";
 
 /// Counts the results of one kind of update, and logs each change between success and failure.
@@ -22,8 +23,11 @@ impl Attempts {
         metrics::counter!(self.metric, "result" => if result.is_ok() { "ok" } else { "error" }).increment(1);
         let subject = &self.subject;
         if let Err(error) = &result {
-            let problem =
-                Problem { message: format!("cannot update {subject}: {error}"), fix: FIX, ..Problem::default() };
+            let problem = TaskProblem {
+                message: format!("cannot update {subject}: {error}"),
+                fix: FIX,
+                ..TaskProblem::default()
+            };
             if self.problems.set(CHECK, subject, problem.clone()) != Some(problem) {
                 tracing::warn!(error, "cannot update {subject}; any former version stays in use");
             }

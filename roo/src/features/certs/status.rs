@@ -16,7 +16,7 @@ use roo_proxy::HostName;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::selection::Problem;
+pub(crate) use self::selection::CertificateProblem;
 use crate::features::certs::expiry::Expiry;
 use crate::features::certs::ledgers::Ledgers;
 use crate::features::certs::model::{

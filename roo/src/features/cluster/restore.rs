@@ -7,11 +7,12 @@ use std::time::Duration;
 use roo_discovery::Instance;
 use roo_kv::{Existing, Key, ReadLevel, RestorePolicy, Scan, Store};
 
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
 use crate::features::certs::status::{CertificateBook, is_imported};
 use crate::features::discovery::docker::{self, PLAIN_SOURCE_PREFIX, SOURCE_PREFIX as SWARM_SOURCE_PREFIX};
 use crate::features::routes::domains::Record;
 use crate::features::routes::{self};
+use crate::model::check::Check;
 use crate::model::domains::Source;
 use crate::store::keys;
 use crate::store::vault::Vault;
@@ -119,12 +120,16 @@ pub(crate) fn hold_orders(store: Store, certificates: CertificateBook, problems:
             let message =
                 "orders no certificates, because --await-restore is set and no backup was restored".to_owned();
             let fix = "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node";
-            problems.set("certificate", "", Problem { is_error: true, message, fix, ..Problem::default() });
+            problems.set(
+                Check::Certificate,
+                "",
+                TaskProblem { is_error: true, message, fix, ..TaskProblem::default() },
+            );
         }
         while !is_in_use() {
             tokio::time::sleep(POLL).await;
         }
-        problems.clear("certificate", "");
+        problems.clear(Check::Certificate, "");
         IS_AWAITED.store(false, Ordering::Relaxed);
     }
 }

@@ -50,6 +50,10 @@ declare namespace Api {
     fix: string;
   }
 
+  interface Checks {
+    checks: { check: string; about: string }[];
+  }
+
   interface Attention {
     findings: Finding[];
     omitted: number;

@@ -12,12 +12,13 @@ use roo_proxy::{DomainVerdict, HostName, HostPattern};
 
 use super::CustomerDomains;
 use super::parents::foreign_parent;
-use crate::context::problems::Problem;
+use crate::context::problems::TaskProblem;
 use crate::features::routes::domains::{self, FEATURE_LEVEL, Record};
+use crate::model::check::Check;
 use crate::model::domains::Source;
 use crate::store::{keys, write_check};
 
-const CHECK: &str = "domain";
+const CHECK: Check = Check::Domain;
 
 /// What became of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +152,7 @@ impl CustomerDomains {
     }
 
     fn set_problem(&self, subject: &str, hosts: Vec<HostPattern>, message: String, fix: &'static str) {
-        let problem = Problem { hosts, is_error: false, message: message.clone(), fix };
+        let problem = TaskProblem { hosts, is_error: false, message: message.clone(), fix };
         if self.problems.set(CHECK, subject, problem).is_none() {
             tracing::warn!("{message}; {fix}");
         }

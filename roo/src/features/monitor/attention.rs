@@ -13,11 +13,12 @@ use super::finding::Finding;
 use super::finding::Severity::{self, Error, Warning};
 use super::status::{ITEMS_MAX, Statuses, rule_in};
 use super::{Monitor, Selection};
-use crate::features::certs::status::Problem;
+use crate::features::certs::status::CertificateProblem;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::deployment::NETWORK_LABEL;
 use crate::features::discovery::model::LabelProblem;
 use crate::features::routes::State;
+use crate::model::check::Check;
 
 const CURRENT_FIX: &str = "check its disk, and that it and the other nodes reach each other's Raft port";
 pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
@@ -35,7 +36,7 @@ impl Monitor {
         findings.extend(nodes(&self.store, &statuses.nodes, status.is_ready()));
         // Without a quorum no node is current, and that is reported above.
         let reported = statuses.nodes.answered.iter().flat_map(|(_, findings)| findings);
-        findings.extend(reported.filter(|finding| finding.check != "node" || status.is_ready()).cloned());
+        findings.extend(reported.filter(|finding| finding.check != Check::Node || status.is_ready()).cloned());
         findings.extend(self.unpublished_ports().into_iter().map(super::doctor::UnpublishedPort::finding));
         findings.extend(self.store_quota());
         let (of_routes, named_services) = statuses.findings(selection);
@@ -61,7 +62,7 @@ impl Monitor {
         let mut problems = Vec::new();
         if matches!(self.certificates.authority(), Authority::Off) && self.needs_certificates() {
             let description = || "cannot be ordered: --acme-directory is off".to_owned();
-            let missing = |name| Problem {
+            let missing = |name| CertificateProblem {
                 name,
                 is_served: false,
                 is_imported: true,
@@ -93,14 +94,19 @@ impl Monitor {
         findings.extend(self.data_findings(&status));
         if let Some(error) = self.swarm.as_ref().and_then(SwarmState::error) {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
-            findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
+            findings.push(Finding::new(
+                Check::Docker,
+                Warning,
+                format!("{node} cannot read from Docker: {error}"),
+                fix,
+            ));
         }
         findings.extend(self.relay_errors(selection));
         findings.extend(self.duplicate_findings(&status));
         findings.extend(self.problems_of(&node.to_string(), selection));
         findings.extend(self.failed_ports().into_iter().map(|(_, address, error)| {
             let message = format!("{node} cannot listen on {address}, which a route needs: {error}");
-            Finding::new("port", Error, message, PORT_FIX).about(address)
+            Finding::new(Check::Port, Error, message, PORT_FIX).about(address)
         }));
         findings
     }
@@ -116,7 +122,7 @@ impl Monitor {
         (used >= quota / 10 * 9).then(|| {
             let message = format!("the store holds {} MiB, and API writes stop at {} MiB", used >> 20, quota >> 20);
             let fix = "delete keys, or raise --store-bytes on all nodes if they have the memory";
-            Finding::new("store", Severity::error_if(used >= quota), message, fix)
+            Finding::new(Check::Store, Severity::error_if(used >= quota), message, fix)
         })
     }
 }
@@ -129,7 +135,7 @@ fn services(statuses: &Statuses, named: &HashSet<String>) -> Vec<Finding> {
         problem.label == NETWORK_LABEL && report.outages.iter().any(is_apart)
     };
     let labels = report.problems.iter().chain(&report.conflicts).filter(|problem| !is_outage(problem)).map(|it| {
-        Finding::of("label", Severity::error_if(it.severity.as_deref() != Some("warning")), it.problem())
+        Finding::of(Check::Label, Severity::error_if(it.severity.as_deref() != Some("warning")), it.problem())
             .about(&it.service)
     });
     let outages = report.outages.iter().filter(|outage| !named.contains(&outage.service.to_lowercase()));
@@ -140,17 +146,17 @@ fn services(statuses: &Statuses, named: &HashSet<String>) -> Vec<Finding> {
     let is_reported =
         |service: &String| report.problems.iter().chain(&report.conflicts).any(|it| it.service == *service);
     let others = statuses.refused_labels().into_iter().filter(|(service, _)| !is_reported(service));
-    findings.extend(others.map(|(service, problem)| Finding::of("label", Error, problem.clone()).about(service)));
+    findings.extend(others.map(|(service, problem)| Finding::of(Check::Label, Error, problem.clone()).about(service)));
     let updates = report.failed_updates.iter();
     findings.extend(
-        updates.map(|it| Finding::of("deployment", Severity::error_if(it.down), it.problem()).about(&it.service)),
+        updates.map(|it| Finding::of(Check::Deployment, Severity::error_if(it.down), it.problem()).about(&it.service)),
     );
     findings
 }
 
 pub(super) fn outage(statuses: &Statuses, outage: &Outage) -> Finding {
     let is_expected = matches!(outage.cause, OutageCause::Starting | OutageCause::NoReplicas);
-    Finding::of("service", Severity::error_if(!is_expected), statuses.problem_of(outage)).about(&outage.service)
+    Finding::of(Check::Service, Severity::error_if(!is_expected), statuses.problem_of(outage)).about(&outage.service)
 }
 
 /// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space.
@@ -161,14 +167,14 @@ pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bo
         let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };
         let message = format!("{node} has {} MiB free in {}{effect}", free >> 20, directory.display());
         let fix = format!("free space or enlarge the volume, to at least {} MiB free", needed >> 20);
-        Finding::new("disk", Severity::error_if(is_full), message, fix)
+        Finding::new(Check::Disk, Severity::error_if(is_full), message, fix)
     })
 }
 
 fn not_current(status: &Status) -> Option<Finding> {
     (!status.is_ready()).then(|| {
         let message = format!("{} is not current, so it may serve outdated routes", Node::own(status));
-        Finding::new("node", Error, message, CURRENT_FIX).about(status.node_id)
+        Finding::new(Check::Node, Error, message, CURRENT_FIX).about(status.node_id)
     })
 }
 
@@ -176,11 +182,11 @@ fn nodes(store: &Store, answers: &NodeResponses<Vec<Finding>>, has_quorum: bool)
     let missing = answers.missing.iter().map(|(node, error)| {
         let finding = if calls::is_unsupported(error) {
             let message = format!("{node} is starting or runs an older release, so its figures are missing");
-            Finding::new("node", Warning, message, "finish the upgrade on all nodes")
+            Finding::new(Check::Node, Warning, message, "finish the upgrade on all nodes")
         } else if store.has_other_secret(node.id) {
             let message = format!("{node} is up, but has another secret than the node that was asked");
             Finding::new(
-                "node",
+                Check::Node,
                 Error,
                 message,
                 "give all nodes the same secret; after a rotation, that is the new one",
@@ -192,7 +198,7 @@ fn nodes(store: &Store, answers: &NodeResponses<Vec<Finding>>, has_quorum: bool)
             let fix = format!("start it, or check the network with `roo doctor`{removal}");
             // A node that still answers heartbeats is only slow.
             Finding::new(
-                "node",
+                Check::Node,
                 Severity::error_if(!node.is_reachable),
                 format!("{node} does not answer: {error}"),
                 fix,
@@ -211,25 +217,28 @@ async fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
         let is_repeated = found.is_expiry && *selection == Selection::All;
         if found.is_shown(is_selected) && !is_repeated {
             let subject = found.rule.map(|rule| rule.to_string()).or(found.policy.map(|name| name.to_string()));
-            findings.push(Finding { subject, ..Finding::new("route", Warning, found.problem, found.fix) });
+            findings.push(Finding { subject, ..Finding::new(Check::Route, Warning, found.problem, found.fix) });
         }
     }
     for (target, pause) in state.pauses.iter() {
         if state.under(&target.prefix()).any(|(key, _)| selection.includes(rule_in(key))) {
             let message = format!("{target} is paused since {}", pause.since);
-            findings
-                .push(Finding::new("pause", Warning, message, format!("`roo route resume '{target}'`")).about(target));
+            findings.push(
+                Finding::new(Check::Pause, Warning, message, format!("`roo route resume '{target}'`")).about(target),
+            );
         }
     }
     findings
 }
 
-fn certificate(Problem { name, is_served, is_imported, description, attempts }: Problem) -> Finding {
+fn certificate(
+    CertificateProblem { name, is_served, is_imported, description, attempts }: CertificateProblem,
+) -> Finding {
     let fix = if is_imported {
         "import a new one with `roo cert import`".to_owned()
     } else {
         super::certificate_fix::of(&name, attempts.as_ref())
     };
     let message = format!("the certificate of {name} {description}");
-    Finding::new("certificate", Severity::error_if(!is_served), message, fix).about(name)
+    Finding::new(Check::Certificate, Severity::error_if(!is_served), message, fix).about(name)
 }

@@ -7,6 +7,7 @@ use roo_kv::Status;
 use super::Monitor;
 use super::calls::Node;
 use super::finding::{Finding, Severity};
+use crate::model::check::Check;
 
 impl Monitor {
     pub(super) fn data_findings(&self, status: &Status) -> Vec<Finding> {
@@ -26,7 +27,7 @@ impl Monitor {
 
     fn diverged_peer_findings(&self, node: &Node) -> Vec<Finding> {
         let findings = self.store.diverged_peers().into_iter().map(|(peer, choice)| {
-            Finding::new("quorum", Severity::Error, format!("{node} needs {}", choice.reason()), choice.fix())
+            Finding::new(Check::Quorum, Severity::Error, format!("{node} needs {}", choice.reason()), choice.fix())
                 .about(peer)
         });
         findings.collect()
@@ -37,7 +38,8 @@ impl Monitor {
             let comparison = self.store.foreign_cluster_comparison(&address);
             let message =
                 format!("{node} has a peer at {address} that belongs to another cluster, {cluster}: {comparison}");
-            Finding::new("quorum", Severity::Error, message, self.store.foreign_cluster_fix(&address)).about(cluster)
+            Finding::new(Check::Quorum, Severity::Error, message, self.store.foreign_cluster_fix(&address))
+                .about(cluster)
         });
         findings.collect()
     }
@@ -56,7 +58,7 @@ impl Monitor {
                 delete_command(&path)
             );
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            Finding::new("disk", Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
+            Finding::new(Check::Disk, Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
         });
         findings.collect()
     }
@@ -69,7 +71,7 @@ impl Monitor {
             );
             let fix = "run `roo backup FILE` now, before the node stops, and save its secret. Then restart the node with \
                        an empty data directory: a member joins its cluster again, and a single node needs `roo restore FILE`";
-            Finding::new("disk", Severity::Error, message, fix).about(format!("{}/deleted", node.id))
+            Finding::new(Check::Disk, Severity::Error, message, fix).about(format!("{}/deleted", node.id))
         })
     }
 }

@@ -4,6 +4,7 @@ use roo_kv::{NodeId, Status};
 
 use super::Monitor;
 use super::finding::{Finding, Severity};
+use crate::model::check::Check;
 
 impl Monitor {
     /// Every other member sees both machines. Only the first one that is reachable reports them.
@@ -14,7 +15,7 @@ impl Monitor {
         let finding = |(id, [one, other]): (NodeId, [String; 2])| {
             let message = format!("two machines run with the node ID {id}, at {one} and {other}; writes may be lost");
             let fix = "stop Roo on the copy and empty its data directory; it then joins as a new node";
-            Finding::new("node", Severity::Error, message, fix).about(id)
+            Finding::new(Check::Node, Severity::Error, message, fix).about(id)
         };
         duplicates.map(finding).collect()
     }

@@ -13,6 +13,7 @@ use crate::features::certs::Certs;
 use crate::features::certs::client_certificates::ClientCertificateBook;
 use crate::features::certs::expiry::Expiry;
 use crate::metrics::help::gauge_header;
+use crate::model::check::Check;
 use crate::store::{clock, keys};
 
 /// How many days ahead each kind is reported.
@@ -101,7 +102,7 @@ impl Item {
         };
 
         let verb = if self.expiry.at <= now { "expired" } else { "expires" };
-        let finding = Finding::new("expiry", severity, format!("{what} {verb} at {}", self.expiry.at), fix);
+        let finding = Finding::new(Check::Expiry, severity, format!("{what} {verb} at {}", self.expiry.at), fix);
         Some(finding.about(format!("{} {name}", self.label())))
     }
 }

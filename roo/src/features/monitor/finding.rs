@@ -5,25 +5,12 @@ use std::collections::HashMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use crate::model::check::Severity;
+use crate::model::check::{Check, Row};
 use crate::model::readiness::Problem;
 
 /// The most findings of one check in a response.
-pub(super) const PER_CHECK_MAX: usize = 20;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Severity {
-    /// Something does not work, or is unsafe.
-    Error,
-    /// Something is likely to fail, or may be intended.
-    Warning,
-}
-
-impl Severity {
-    pub(super) fn error_if(is_error: bool) -> Self {
-        if is_error { Self::Error } else { Self::Warning }
-    }
-}
+pub(crate) const PER_CHECK_MAX: usize = 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Finding {
@@ -36,12 +23,17 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    pub(crate) fn new(check: &str, severity: Severity, message: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { check: check.to_owned(), severity, subject: None, message: message.into(), fix: fix.into() }
+    pub(crate) fn new(check: Check, severity: Severity, message: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self { check: check.to_string(), severity, subject: None, message: message.into(), fix: fix.into() }
     }
 
-    pub(super) fn of(check: &str, severity: Severity, Problem { cause, fix }: Problem) -> Self {
+    pub(super) fn of(check: Check, severity: Severity, Problem { cause, fix }: Problem) -> Self {
         Self::new(check, severity, cause, fix)
+    }
+
+    /// The row of its check.
+    pub(crate) fn row(&self) -> &'static Row {
+        Row::named(&self.check)
     }
 
     pub(super) fn problem(&self) -> Problem {
@@ -54,7 +46,7 @@ impl Finding {
 }
 
 /// A bounded list, errors first.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Findings {
     pub(crate) findings: Vec<Finding>,
     /// Findings beyond 20 per check.

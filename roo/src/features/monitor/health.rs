@@ -7,9 +7,10 @@ use roo_proxy::{RuleKey, UpstreamView};
 use serde::{Deserialize, Serialize};
 
 use super::calls::{self, Node};
-use super::status::{Check, RouteState, Status, Statuses};
+use super::status::{RouteState, Status, Statuses};
 use super::{Monitor, Selection};
 use crate::model::Id;
+use crate::model::check::Check;
 use crate::model::traffic::{Health, InstanceHealth, RouteHealth, UpstreamState};
 
 /// The question is a list of rules, and the answer has an optional [`View`] for each.

@@ -76,6 +76,12 @@ paths:
       description: each with its `fix`
       x-access: key
       responses: {"200": {description: Errors first., json: {$ref: Findings}}}
+  /roo/v1/checks:
+    get:
+      operationId: listChecks
+      summary: the checks, and which of their findings notify or can be accepted
+      x-access: key
+      responses: {"200": {description: In the order of `roo doctor`., json: {$ref: CheckList}}}
   /roo/v1/notify/test:
     post:
       operationId: testNotification

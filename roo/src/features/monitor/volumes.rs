@@ -9,6 +9,7 @@ use super::Monitor;
 use super::calls::Node;
 use super::finding::{Finding, Severity};
 use crate::config::DockerAt;
+use crate::model::check::Check;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// A finding ends soon after its fix.
@@ -43,5 +44,5 @@ fn finding(node: &Node, volume: &UnusedVolume) -> Finding {
     let fix =
         format!("to use that volume, {use_steps}. To delete its data instead, run `{remove_command}` on that machine");
     // A warning of this check sends no notification: the volume may be an old copy that is kept on purpose.
-    Finding::new("docker", Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
+    Finding::new(Check::Docker, Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
 }

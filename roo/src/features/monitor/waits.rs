@@ -7,6 +7,7 @@ use super::finding::Finding;
 use super::finding::Severity::Error;
 use crate::features::discovery::docker::{SOURCE_PREFIX, SwarmState};
 use crate::features::routes::State;
+use crate::model::check::Check;
 
 impl Monitor {
     /// Why this node is not ready, in the words of its status and its log.
@@ -14,14 +15,14 @@ impl Monitor {
         let state = match &status.phase {
             Phase::Failed { reason } => {
                 let message = format!("this node's store has stopped: {reason}");
-                return Some(Finding::new("quorum", Error, message, "read the node's log, then restart it"));
+                return Some(Finding::new(Check::Quorum, Error, message, "read the node's log, then restart it"));
             }
             Phase::NoLeader => "requests are served, but routes and certificates cannot change; this node",
             Phase::Forming { .. } if status.leader.is_some() => "this node is not current; it",
             _ => "this node is not in a cluster yet; it",
         };
         let wait = self.store.wait()?;
-        Some(Finding::new("quorum", Error, format!("{state} waits for {}", wait.reason()), wait.fix()))
+        Some(Finding::new(Check::Quorum, Error, format!("{state} waits for {}", wait.reason()), wait.fix()))
     }
 
     /// An error if this is a cluster on Swarm, and no node follows the labels of services.
@@ -39,7 +40,7 @@ impl Monitor {
         };
         is_expected.then(|| {
             Finding::new(
-                "docker",
+                Check::Docker,
                 Error,
                 "no node reads the labels of Swarm services, because none reaches the Docker daemon of a manager; new \
                  routes and changed labels, such as a password, have no effect",

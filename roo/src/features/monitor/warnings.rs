@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Monitor;
 use super::finding::{Finding, Severity};
 use crate::features::discovery::docker::{NGINX_PROXY_PASSWORDS, SwarmState, service_of};
+use crate::model::check::Check;
 use crate::store::keys;
 
 const SERVICES_NAMED_MAX: usize = 10;
@@ -29,7 +30,7 @@ impl Monitor {
                  requests get 503 while it sleeps"
             );
             let fix = "set the minimum of its label roo.scale to 1, as in roo.scale=1..1";
-            Finding::new("service", Severity::Warning, message, fix).about(service)
+            Finding::new(Check::Service, Severity::Warning, message, fix).about(service)
         };
         first_rules.into_iter().map(finding).collect()
     }

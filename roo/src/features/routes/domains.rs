@@ -6,7 +6,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use super::table_builder::{TableBuilder, changes};
-use super::{Finding, State};
+use super::{RouteFinding, State};
 use crate::model::domains::Source;
 use crate::store::keys;
 
@@ -113,19 +113,19 @@ impl State {
     }
 
     /// Why customer domains are not served. `rules` are all those of `host`, or of all hosts.
-    pub(super) fn domain_findings(&self, host: Option<&HostPattern>, rules: &[RuleKey]) -> Vec<Finding> {
+    pub(super) fn domain_findings(&self, host: Option<&HostPattern>, rules: &[RuleKey]) -> Vec<RouteFinding> {
         let is_meant = |own: &&HostPattern| host.is_none_or(|host| host == *own);
         let hosts = self.domains.counts.keys().filter(is_meant).filter(|host| !self.table.has_https(host));
         let unserved = hosts.map(|host| {
             let count = self.domains.count(host);
             let problem = format!("{host} has no HTTPS route, so its customer domains ({count}) are not served");
-            Finding::of_host(&https_rule(host), problem, "add the route, or remove them with `roo domain rm`")
+            RouteFinding::of_host(&https_rule(host), problem, "add the route, or remove them with `roo domain rm`")
         });
         let shared = self.table.asking_hosts().filter(is_meant).filter_map(|host| self.shared_endpoint(host));
         unserved.chain(shared).chain(rules.iter().filter_map(|rule| self.overridden_domain(rule))).collect()
     }
 
-    fn overridden_domain(&self, rule: &RuleKey) -> Option<Finding> {
+    fn overridden_domain(&self, rule: &RuleKey) -> Option<RouteFinding> {
         let host = &rule.origin.host;
         let name = match host {
             HostPattern::Exact(name) => Some(name).filter(|name| self.domains.all.contains_key(*name)),
@@ -134,17 +134,17 @@ impl State {
         let problem = format!(
             "route {rule} overrides the customer domain {name}, which loses all rules and policies of its route"
         );
-        self.table.document(rule).map(|_| Finding::of_host(rule, problem, "remove one of them"))
+        self.table.document(rule).map(|_| RouteFinding::of_host(rule, problem, "remove one of them"))
     }
 
     /// Two applications with one `domains.ask` endpoint both approve each name, so neither gets it.
-    fn shared_endpoint(&self, host: &HostPattern) -> Option<Finding> {
+    fn shared_endpoint(&self, host: &HostPattern) -> Option<RouteFinding> {
         let table = &self.table;
         let other = table.asking_hosts().find(|other| {
             *other != host && table.asks_same_endpoint(host, other) && !table.asks_for_same_application(host, other)
         })?;
         let problem = format!("{host} and {other} have the same domains.ask, and a name that both approve is refused");
-        Some(Finding::of_host(&https_rule(host), problem, "remove it from one").revealing(https_rule(other)))
+        Some(RouteFinding::of_host(&https_rule(host), problem, "remove it from one").revealing(https_rule(other)))
     }
 
     pub(crate) fn is_dashboard_host(&self, host: &HostPattern) -> bool {

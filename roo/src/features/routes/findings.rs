@@ -1,4 +1,4 @@
-//! The one list of what is wrong with the served routes and policies. Writes, `roo status` and `roo doctor` show it.
+//! What is wrong with the served routes and policies together. Writes, `roo status` and `roo doctor` show it.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::store::keys;
 const OPENINGS_MAX: usize = 20;
 
 #[derive(Default)]
-pub(crate) struct Finding {
+pub(crate) struct RouteFinding {
     /// `None` if it is about `policy` itself.
     pub(crate) rule: Option<RuleKey>,
     /// The policy with `hosts` that causes it.
@@ -32,7 +32,7 @@ pub(crate) struct Finding {
     separator: &'static str,
 }
 
-impl Finding {
+impl RouteFinding {
     /// For a `problem` that names its subject itself.
     pub(super) fn of_host(rule: &RuleKey, problem: String, fix: &str) -> Self {
         Self { rule: Some(rule.clone()), problem, fix: fix.to_owned(), separator: "; ", ..Self::default() }
@@ -51,20 +51,20 @@ impl Finding {
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for RouteFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}{}", self.problem, self.separator, self.fix)
     }
 }
 
-impl From<RuleFinding> for Finding {
+impl From<RuleFinding> for RouteFinding {
     fn from(RuleFinding { key, problem, fix, policy, reveals, is_overlap, is_expiry, .. }: RuleFinding) -> Self {
         let problem = format!("route {problem}");
         Self { rule: Some(key), policy, reveals, is_overlap, is_expiry, problem, fix, separator: ": " }
     }
 }
 
-impl From<PolicyFinding> for Finding {
+impl From<PolicyFinding> for RouteFinding {
     fn from(PolicyFinding { policy, problem, fix, .. }: PolicyFinding) -> Self {
         Self { policy: Some(policy), problem: format!("policy {problem}"), fix, separator: ": ", ..Self::default() }
     }
@@ -72,24 +72,26 @@ impl From<PolicyFinding> for Finding {
 
 impl State {
     /// The findings of all policies and routes.
-    pub(crate) async fn findings(&self) -> Vec<Finding> {
+    pub(crate) async fn findings(&self) -> Vec<RouteFinding> {
         let ineffective = self.exception_findings(None).await.ineffective;
         let mut all = self.table_findings();
-        all.extend(ineffective.into_iter().map(Finding::from));
+        all.extend(ineffective.into_iter().map(RouteFinding::from));
         all.extend(self.useless_allow_addresses());
         all
     }
 
     /// A write warns of these among its other values. The site stays open afterwards, so they are findings too.
-    fn useless_allow_addresses(&self) -> impl Iterator<Item = Finding> {
+    fn useless_allow_addresses(&self) -> impl Iterator<Item = RouteFinding> {
         let rules = self.rules().filter(|rule| self.table.document(rule).is_some_and(has_useless_allow_addresses));
-        rules.map(|rule| Finding::of_host(&rule, format!("route {rule} {USELESS_ALLOW_ADDRESSES}"), USE_ALLOW_CLIENTS))
+        rules.map(|rule| {
+            RouteFinding::of_host(&rule, format!("route {rule} {USELESS_ALLOW_ADDRESSES}"), USE_ALLOW_CLIENTS)
+        })
     }
 
     /// What a writer should know about the excepted paths of one host or of all. It includes what may be intended.
-    pub(super) async fn exception_warnings(&self, host: Option<&HostPattern>) -> Vec<Finding> {
+    pub(super) async fn exception_warnings(&self, host: Option<&HostPattern>) -> Vec<RouteFinding> {
         let found = self.exception_findings(host).await;
-        found.open_scripts.into_iter().chain(found.ineffective).map(Finding::from).collect()
+        found.open_scripts.into_iter().chain(found.ineffective).map(RouteFinding::from).collect()
     }
 
     /// What a write of `rules`, or of their policies, has opened since `before`. That may be intended, so it is no lasting finding.
@@ -103,7 +105,8 @@ impl State {
         let hosts: HashSet<&HostPattern> = rules.iter().map(|rule| &rule.origin.host).collect();
         let found = control.new_openings(before, &self.table, &Vec::from_iter(hosts)).await;
 
-        let found: Vec<Finding> = found.into_iter().map(Finding::from).filter(|it| it.is_shown(&shown)).collect();
+        let found: Vec<RouteFinding> =
+            found.into_iter().map(RouteFinding::from).filter(|it| it.is_shown(&shown)).collect();
         let mut warnings: Vec<String> = found.iter().take(OPENINGS_MAX).map(ToString::to_string).collect();
         if found.len() > OPENINGS_MAX {
             warnings.push(format!("and {} more such warnings", found.len() - OPENINGS_MAX));
@@ -119,18 +122,18 @@ impl State {
     }
 
     /// The findings that do not depend on files.
-    pub(super) fn table_findings(&self) -> Vec<Finding> {
-        let mut all: Vec<Finding> = self.table.policy_findings().into_iter().map(Finding::from).collect();
+    pub(super) fn table_findings(&self) -> Vec<RouteFinding> {
+        let mut all: Vec<RouteFinding> = self.table.policy_findings().into_iter().map(RouteFinding::from).collect();
         let rules: Vec<RuleKey> = self.rules().collect();
         all.extend(self.rule_findings(None, &rules));
         let served = rules.iter().filter_map(|rule| Some((rule, self.table.document(rule)?)));
         let bypasses = bypass::findings(served.filter(|(rule, _)| self.reserved(rule).is_none()));
-        all.extend(bypasses.into_iter().map(Finding::from));
+        all.extend(bypasses.into_iter().map(RouteFinding::from));
         all
     }
 
     /// Those that a policy causes by its `hosts` or by its client lists.
-    pub(crate) async fn findings_of_policy(&self, name: &PolicyName) -> Vec<Finding> {
+    pub(crate) async fn findings_of_policy(&self, name: &PolicyName) -> Vec<RouteFinding> {
         let restricts = self.policy(name).is_some_and(|policy| policy.settings().restricts_access());
         if !self.has_hosts(name) && !restricts {
             return Vec::new();
@@ -142,7 +145,7 @@ impl State {
     }
 
     /// Those of the host of `written`, which need not be stored yet.
-    pub(super) fn findings_of_host(&self, written: &RuleKey) -> Vec<Finding> {
+    pub(super) fn findings_of_host(&self, written: &RuleKey) -> Vec<RouteFinding> {
         let host = &written.origin.host;
         let prefix = format!("{host}:");
         let stored = self.under(&prefix).filter_map(|(key, _)| keys::rule_of(key.as_str()));
@@ -152,9 +155,9 @@ impl State {
     }
 
     /// `rules` are all those of `host`, or of all hosts.
-    fn rule_findings(&self, host: Option<&HostPattern>, rules: &[RuleKey]) -> Vec<Finding> {
-        let of_rules = self.table.findings(host).into_iter().chain(self.login_findings(rules)).map(Finding::from);
-        let is_served = |finding: &Finding| finding.rule.iter().all(|rule| self.reserved(rule).is_none());
+    fn rule_findings(&self, host: Option<&HostPattern>, rules: &[RuleKey]) -> Vec<RouteFinding> {
+        let of_rules = self.table.findings(host).into_iter().chain(self.login_findings(rules)).map(RouteFinding::from);
+        let is_served = |finding: &RouteFinding| finding.rule.iter().all(|rule| self.reserved(rule).is_none());
         of_rules.chain(self.domain_findings(host, rules)).filter(is_served).collect()
     }
 }

@@ -44,7 +44,7 @@ use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
 use rpds::RedBlackTreeMapSync;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use self::findings::Finding;
+pub(crate) use self::findings::RouteFinding;
 pub(crate) use self::names::certificate_keys;
 pub(crate) use self::overrides::LocalOverrides;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
-use super::{Finding, Routes, Stored, literals};
+use super::{RouteFinding, Routes, Stored, literals};
 use crate::features::routes::model::Route as Row;
 use crate::store::keys;
 
@@ -121,7 +121,7 @@ impl State {
     pub(super) fn warnings_with(
         &self,
         rule: &RuleKey,
-        of_host: &[Finding],
+        of_host: &[RouteFinding],
         shown: impl Fn(&Key) -> bool,
     ) -> Vec<String> {
         let closed = self.closed_warning(rule);

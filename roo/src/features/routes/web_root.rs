@@ -18,20 +18,24 @@ const FINDINGS_MAX: usize = 20;
 const HTACCESS_BYTES_MAX: usize = 64 << 10;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-pub(crate) struct Problem {
+pub(crate) struct WebRootProblem {
     pub(crate) rule: RuleKey,
     pub(crate) message: String,
     pub(crate) fix: String,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for WebRootProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}; {}", self.message, self.fix)
     }
 }
 
 /// As [`check`], for the directories below this node's file roots. A disk that hangs gives no result.
-pub(crate) async fn check_on_node(control: &Control, table: &RouteTable, mut rules: Vec<RuleKey>) -> Vec<Problem> {
+pub(crate) async fn check_on_node(
+    control: &Control,
+    table: &RouteTable,
+    mut rules: Vec<RuleKey>,
+) -> Vec<WebRootProblem> {
     let (table, roots) = (table.clone(), control.file_roots());
     let is_in_roots = |directory: &Path| roots.iter().any(|root| directory.starts_with(root));
     rules.retain(|rule| table.document(rule).and_then(RouteDocument::directory).is_some_and(is_in_roots));
@@ -43,7 +47,7 @@ pub(crate) async fn check_on_node(control: &Control, table: &RouteTable, mut rul
 }
 
 /// The problems in the directories of `rules`. It blocks.
-pub(crate) fn check(table: &RouteTable, rules: &[RuleKey], file_roots: &[PathBuf]) -> Vec<Problem> {
+pub(crate) fn check(table: &RouteTable, rules: &[RuleKey], file_roots: &[PathBuf]) -> Vec<WebRootProblem> {
     let file_roots: Vec<_> = file_roots.iter().filter_map(|root| root.canonicalize().ok()).collect();
     let mut by_directory = BTreeMap::<&Path, Vec<_>>::new();
     for (rule, route) in rules.iter().filter_map(|rule| Some((rule, table.document(rule)?))) {
@@ -71,16 +75,16 @@ struct Walk {
 }
 
 impl WebRoot<'_> {
-    fn problems(&self, file_roots: &[PathBuf], deadline: Instant) -> Vec<Problem> {
+    fn problems(&self, file_roots: &[PathBuf], deadline: Instant) -> Vec<WebRootProblem> {
         let Walk { targets, denied } = self.walk(file_roots, deadline);
         let shown = |path: &Path| printable(&self.directory.join(path).to_string_lossy());
         let outer = targets.iter().filter(|(own, _)| !own.ancestors().skip(1).any(|above| targets.contains_key(above)));
-        let links = outer.take(FINDINGS_MAX).map(|(target, link)| Problem {
+        let links = outer.take(FINDINGS_MAX).map(|(target, link)| WebRootProblem {
             rule: self.rules[0].0.clone(),
             message: format!("the link {} leads out of --file-roots, so it is not served", shown(link)),
             fix: format!("add {} to --file-roots, or hide its path if it is private", shown(target)),
         });
-        let denied = denied.into_iter().take(FINDINGS_MAX).map(|(directory, rule)| Problem {
+        let denied = denied.into_iter().take(FINDINGS_MAX).map(|(directory, rule)| WebRootProblem {
             message: format!("route {rule} serves the directory that {} denies", shown(&directory.join(".htaccess"))),
             fix: format!(
                 "Roo does not read that file: run `roo route add '{}{}' --respond-status 404`",

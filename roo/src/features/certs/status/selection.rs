@@ -8,7 +8,7 @@ use crate::store::clock;
 use crate::store::vault::Vault;
 
 /// What is wrong with a certificate in use, or that of a routed name.
-pub(crate) struct Problem {
+pub(crate) struct CertificateProblem {
     pub(crate) name: String,
     /// Whether clients still get a valid certificate.
     pub(crate) is_served: bool,
@@ -31,7 +31,7 @@ impl CertificateBook {
     }
 
     /// The names in use whose certificate fails, waits for a rate limit, expires soon, has expired, is revoked or cannot be ordered.
-    pub(crate) async fn problems(&self, vault: &Vault) -> Vec<Problem> {
+    pub(crate) async fn problems(&self, vault: &Vault) -> Vec<CertificateProblem> {
         let mut failed = self.failed(vault).await;
         let wanted = self.wanted.borrow().clone();
         let (mut problems, mut unrouted, now) = (Vec::new(), self.in_use(), clock::now());
@@ -43,7 +43,7 @@ impl CertificateBook {
                 continue;
             }
             let standing = self.standing(name, vault).await;
-            problems.extend(self.describe(&standing).map(|description| Problem {
+            problems.extend(self.describe(&standing).map(|description| CertificateProblem {
                 description,
                 attempts: standing.attempts.clone(),
                 name: name.clone(),

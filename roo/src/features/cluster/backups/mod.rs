@@ -25,15 +25,16 @@ use super::model::status::BackupStatus;
 use super::restore;
 use crate::config::BackupConfig;
 use crate::context::Context;
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
 use crate::features::monitor::calls;
+use crate::model::check::Check;
 use crate::process::ownership;
 use crate::store::{clock, rotation};
 use crate::task::spawn_blocking;
 
 /// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
 const TOPIC: &str = "backup-status/1";
-const CHECK: &str = "backup";
+const CHECK: Check = Check::Backup;
 const FIX: &str = "check that --backup-dir is writable and has free space, and that `roo status` shows `ready`; \
                    Roo retries, and keeps the earlier backups";
 const VOLUME_FIX: &str = "mount a volume there, or set ROO_BACKUP_DIR=/backups with the current Compose or stack file";
@@ -221,11 +222,15 @@ impl Backups {
             metrics::gauge!("roo_backup_late").set(u8::from(cause.is_some()));
             if let Some(cause) = cause {
                 let message = format!("is late with its backup to {}: {cause}", self.config.directory.display());
-                problems.set(CHECK, &node, Problem { is_error: true, message, fix: FIX, ..Problem::default() });
+                problems.set(CHECK, &node, TaskProblem { is_error: true, message, fix: FIX, ..TaskProblem::default() });
             } else if self.progress.lock().is_in_container_layer {
                 let directory = self.config.directory.display();
                 let message = format!("writes its backups to {directory}, which is deleted with its container");
-                problems.set(CHECK, &node, Problem { is_error: true, message, fix: VOLUME_FIX, ..Problem::default() });
+                problems.set(
+                    CHECK,
+                    &node,
+                    TaskProblem { is_error: true, message, fix: VOLUME_FIX, ..TaskProblem::default() },
+                );
             } else {
                 problems.clear(CHECK, &node);
             }

@@ -15,9 +15,10 @@ use crate::features::cluster::api::nodes::milliseconds;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 use crate::features::discovery::model::Swarm;
-use crate::features::monitor::finding::{Finding, Findings};
+use crate::features::monitor::finding::{Finding, Findings, PER_CHECK_MAX};
 use crate::features::routes::api::routes::TOTAL;
 use crate::features::routes::model::{Route, RouteStatus};
+use crate::model::check::{About, Check, Severity};
 
 /// The routes whose status has the level `error` or `warning`, the worst first.
 const PROBLEMS: &str =
@@ -36,10 +37,17 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     // The status of this node is worth printing even if this call fails.
     let problems =
         async { if status.routes == 0 { Some(Problems::default()) } else { route_problems(client).await.ok() } };
-    let (problems, findings) = tokio::join!(problems, further_findings(client, &status));
-    let (labels, errors): (Vec<_>, Vec<_>) = findings.iter().partition(|it| it.check == "label");
-    status.json["remote_label_problems"] = json!(labels);
-    status.json["access_errors"] = json!(errors);
+    let (problems, attention) = tokio::join!(problems, client.get::<Findings>("/roo/v1/attention"));
+    let attention = attention.map(|response| response.body).unwrap_or_else(|_| {
+        output::warn("cannot list the cluster's errors; `roo doctor` checks for them");
+        Findings::default()
+    });
+
+    let errors: Vec<&Finding> = attention.findings.iter().filter(|it| it.severity == Severity::Error).collect();
+    let access_errors = errors.iter().filter(|it| it.check == Check::Api || it.check == Check::Ingress);
+    status.json["remote_label_problems"] = json!(remote_labels(&status, &attention));
+    status.json["access_errors"] = json!(Vec::from_iter(access_errors));
+    status.json["errors"] = json!(errors);
     match &problems {
         Some((routes, omitted)) => {
             let item = |(rule, status): &(String, RouteStatus)| json!({ "rule": rule, "status": status });
@@ -48,7 +56,7 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
         }
         None => output::warn("cannot list the routes that are down; `roo doctor` checks them"),
     }
-    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default(), &findings)));
+    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default(), &attention)));
     Ok(())
 }
 
@@ -62,25 +70,22 @@ async fn route_problems(client: &ClientArgs) -> Result<Problems, Failure> {
     Ok((routes, omitted))
 }
 
-/// The invalid labels of other nodes' containers and the errors of Docker's relays, which this node's own status lacks.
-async fn further_findings(client: &ClientArgs, status: &Status) -> Vec<Finding> {
-    if status.nodes.len() < 2 && status.swarm.is_none() {
-        return Vec::new();
-    }
-    let Ok(all) = client.get::<Findings>("/roo/v1/attention").await else { return Vec::new() };
+/// The problems with the labels of other nodes' containers, which this node's own status lacks.
+fn remote_labels<'a>(status: &Status, attention: &'a Findings) -> Vec<&'a Finding> {
     let view = status.swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
     let own = view.into_iter().flat_map(|view| view.problems.iter().chain(&view.conflicts));
     let own: Vec<&str> = own.map(|it| it.service.as_str()).collect();
-    let is_remote = |it: &Finding| it.check == "label" && it.subject.as_deref().is_some_and(|it| !own.contains(&it));
-    all.body.findings.into_iter().filter(|it| is_remote(it) || matches!(it.check.as_str(), "api" | "ingress")).collect()
+    let is_remote = |it: &&Finding| it.subject.as_deref().is_some_and(|service| !own.contains(&service));
+    attention.findings.iter().filter(|it| it.check == Check::Label).filter(is_remote).collect()
 }
 
 /// The status as text. No value is shortened: some are messages with a fix.
-fn render(status: &Status, problems: &Problems, findings: &[Finding]) -> String {
+fn render(status: &Status, problems: &Problems, attention: &Findings) -> String {
     // Nodes from before feature levels send none.
     let level = Some(status.feature_level).filter(|level| *level > 0);
     let mut lines = overview_lines(status, level);
-    lines.extend(problem_lines(status, problems, findings));
+    lines.extend(problem_lines(status, problems, attention));
+    lines.extend(error_lines(status, problems, attention, &lines));
     let voters = output::counted(status.voters.len(), "voter");
     let learners = output::counted(status.learners.len(), "learner");
     lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
@@ -120,7 +125,7 @@ fn overview_lines(status: &Status, level: Option<u8>) -> Vec<Line<'_>> {
     lines
 }
 
-fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, findings: &[Finding]) -> Vec<Line<'a>> {
+fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, attention: &Findings) -> Vec<Line<'a>> {
     let mut lines = Vec::new();
     for port in &status.ports.failed {
         let error = port.error.as_deref().unwrap_or_default();
@@ -138,10 +143,7 @@ fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, findings:
         let all = all.chain(view.failed_updates.iter().map(|it| ("deployment", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
-    lines.extend(findings.iter().map(|it| match it.check.as_str() {
-        "label" => ("label", it.message.clone()),
-        _ => ("error", format!("{}; {}", it.message, it.fix)),
-    }));
+    lines.extend(remote_labels(status, attention).into_iter().map(|it| ("label", it.message.clone())));
 
     for (rule, RouteStatus { state, cause, fix, .. }) in routes {
         let problem: Vec<&str> = [cause, fix].into_iter().flatten().map(String::as_str).collect();
@@ -158,6 +160,38 @@ fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, findings:
         status.other_warnings.as_ref().unwrap_or(&status.route_warnings).iter().map(|text| ("warning", text.clone())),
     );
     lines
+}
+
+/// A line for each error of the attention list that the `printed` lines do not show.
+fn error_lines(status: &Status, problems: &Problems, attention: &Findings, printed: &[Line<'_>]) -> Vec<Line<'static>> {
+    let errors = attention.findings.iter().filter(|it| it.severity == Severity::Error);
+    let errors: Vec<&Finding> = errors.filter(|error| !is_shown(error, status, problems, printed)).collect();
+    let mut lines: Vec<Line<'_>> = errors.iter().map(|it| ("error", format!("{}; {}", it.message, it.fix))).collect();
+
+    let is_cut = |error: &&Finding| errors.iter().filter(|it| it.check == error.check).count() == PER_CHECK_MAX;
+    if attention.omitted > 0 && errors.iter().any(is_cut) {
+        lines.push(("omitted", output::counted(attention.omitted, "more finding")));
+    }
+    lines
+}
+
+/// Whether another line has the error, perhaps in other words. In doubt, an error is printed twice.
+fn is_shown(error: &Finding, status: &Status, (routes, omitted): &Problems, printed: &[Line<'_>]) -> bool {
+    if printed.iter().any(|(_, text)| text.contains(&error.message)) {
+        return true;
+    }
+
+    let Some(subject) = &error.subject else {
+        return error.check == Check::Quorum && status.waiting_for.is_some();
+    };
+    let view = status.swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
+    match error.check.parse() {
+        _ if error.row().about == About::Route => *omitted > 0 || routes.iter().any(|(rule, _)| rule == subject),
+        Ok(Check::Port) => status.ports.failed.iter().any(|port| port.address == *subject),
+        Ok(Check::Label) => view.is_some_and(|view| view.conflicts.iter().any(|it| it.service == *subject)),
+        Ok(Check::Service) => view.is_some_and(|view| view.outages.iter().any(|it| it.service == *subject)),
+        _ => false,
+    }
 }
 
 fn disk(Status { disk: Disk { log, state, snapshots }, last_snapshot, .. }: &Status) -> String {
@@ -230,7 +264,7 @@ mod tests {
         let advice = "quorum is lost; ".repeat(100);
         let status = json!({ "state": "no-leader", "waiting_for": advice, "leader": null, "awaiting_restore": true,
             "swarm": { "outages": [{ "service": "shop", "message": "No such image: \u{1b}x" }] } });
-        let text = render(&serde_json::from_value(status).expect("a status"), &(Vec::new(), 13), &[]);
+        let text = render(&serde_json::from_value(status).expect("a status"), &(Vec::new(), 13), &Findings::default());
         for part in [&advice, "restore:      awaited", "down:         service shop: No such image: \\u{1b}x\n"] {
             assert!(text.contains(part), "{text}");
         }
@@ -247,7 +281,7 @@ mod tests {
             let text = render(
                 &serde_json::from_value(json!({ "swarm": swarm })).expect("a status"),
                 &Problems::default(),
-                &[],
+                &Findings::default(),
             );
             assert!(text.contains(&format!("swarm:        {line}")), "{text}");
         }

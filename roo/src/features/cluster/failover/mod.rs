@@ -18,10 +18,11 @@ use tokio::sync::watch;
 use super::model::status::DnsFailover;
 use crate::config::FailoverConfig;
 use crate::context::Context;
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
+use crate::model::check::Check;
 use crate::store::singleton;
 
-const CHECK: &str = "failover";
+const CHECK: Check = Check::Failover;
 /// Nodes of earlier feature levels have no `/.roo/health`, and would be withdrawn.
 const LEVEL: u8 = 5;
 /// A longer TTL, in seconds, gets a warning.
@@ -79,7 +80,7 @@ impl Failover {
             self.problems.set(
                 CHECK,
                 &finding.subject(),
-                Problem { is_error: true, message, fix, ..Problem::default() },
+                TaskProblem { is_error: true, message, fix, ..TaskProblem::default() },
             );
         }
         self.clear_problems_except(|subject| {
@@ -96,7 +97,7 @@ impl Failover {
         let message =
             format!("reports that {name} has a TTL of {ttl} s, so visitors use a failed address for that long");
         let fix = "lower the TTL of its A and AAAA records at the DNS provider, or use a provider that allows 60 s";
-        if self.problems.set(CHECK, &subject, Problem { message, fix, ..Problem::default() }).is_none() {
+        if self.problems.set(CHECK, &subject, TaskProblem { message, fix, ..TaskProblem::default() }).is_none() {
             tracing::warn!(name, ttl, "a long TTL delays DNS failover; {fix}");
         }
     }

@@ -11,14 +11,14 @@ use crate::input::yaml::{Merge, Node, Value};
 
 /// A problem of a service whose name is added later.
 #[derive(Debug)]
-pub(super) struct Finding {
+pub(super) struct LabelFinding {
     label: String,
     severity: Severity,
     /// Continues a sentence that starts with the label.
     message: String,
 }
 
-impl Finding {
+impl LabelFinding {
     fn new(label: &str, severity: Severity, message: impl Into<String>) -> Self {
         Self { label: label.to_owned(), severity, message: message.into() }
     }
@@ -70,7 +70,7 @@ pub(super) fn apply(
     given: &Node,
     scope: &Scope<'_>,
     labels: &mut BTreeMap<String, String>,
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<LabelFinding>,
 ) -> Result<(), Failure> {
     let mut reader = Reader { scope, labels, findings };
     match &given.value {
@@ -78,14 +78,14 @@ pub(super) fn apply(
         Value::Map(map) => {
             for (label, line) in &map.repeated {
                 let message = format!("appears twice (line {line}), which Docker refuses: remove one");
-                reader.findings.push(Finding::new(label, Severity::Error, message));
+                reader.findings.push(LabelFinding::new(label, Severity::Error, message));
             }
             given.entries().try_for_each(|(label, node)| reader.entry(label, node))
         }
         _ => {
             let message =
                 format!("is a single value (line {}): write a mapping, or a list of \"label=value\"", given.line);
-            reader.findings.push(Finding::new(place, Severity::Error, message));
+            reader.findings.push(LabelFinding::new(place, Severity::Error, message));
             Ok(())
         }
     }
@@ -94,7 +94,7 @@ pub(super) fn apply(
 struct Reader<'r> {
     scope: &'r Scope<'r>,
     labels: &'r mut BTreeMap<String, String>,
-    findings: &'r mut Vec<Finding>,
+    findings: &'r mut Vec<LabelFinding>,
 }
 
 impl Reader<'_> {
@@ -104,7 +104,7 @@ impl Reader<'_> {
             let Some(text) = item.text() else {
                 let message =
                     format!("has an item that is {} (line {}): write \"label=value\"", item.kind(), item.line);
-                self.findings.push(Finding::new(place, Severity::Error, message));
+                self.findings.push(LabelFinding::new(place, Severity::Error, message));
                 continue;
             };
 
@@ -155,7 +155,7 @@ impl Reader<'_> {
                 if label == "roo" || is_roo_label(label) || node.entries().any(|(inner, _)| is_roo_label(inner)) {
                     let advice = "labels cannot be nested; write each as `roo.host: text`, with the same indentation";
                     let message = format!("is {} (line {}): {advice}", node.kind(), node.line);
-                    self.findings.push(Finding::new(label, Severity::Error, message));
+                    self.findings.push(LabelFinding::new(label, Severity::Error, message));
                 }
                 None
             }
@@ -189,13 +189,13 @@ impl Reader<'_> {
     /// Labels of other programs are not checked.
     fn report(&mut self, label: &str, severity: Severity, message: String) {
         if is_roo_label(label) || is_traefik_label(label) {
-            self.findings.push(Finding::new(label, severity, message));
+            self.findings.push(LabelFinding::new(label, severity, message));
         }
     }
 }
 
 /// The Roo labels in the declaration of a service that are outside `labels` and `deploy.labels`.
-pub(super) fn misplaced(service: &Node) -> Vec<Finding> {
+pub(super) fn misplaced(service: &Node) -> Vec<LabelFinding> {
     let mut findings = Vec::new();
     search(service, "", &mut findings);
     findings
@@ -204,7 +204,7 @@ pub(super) fn misplaced(service: &Node) -> Vec<Finding> {
 /// Keys whose content is labels, or names and commands that may look like labels.
 const NOT_SEARCHED: &[&str] = &["labels", "deploy.labels", "command", "entrypoint", "healthcheck.test", "extra_hosts"];
 
-fn search(node: &Node, path: &str, findings: &mut Vec<Finding>) {
+fn search(node: &Node, path: &str, findings: &mut Vec<LabelFinding>) {
     // Docker refuses unknown keys here. Elsewhere, as in `environment`, a name that starts with `roo.` may be meant.
     let is_fixed = ["", "deploy"].contains(&path);
     let is_near_labels = is_fixed || path.starts_with("deploy.") || path.starts_with("label");
@@ -215,7 +215,11 @@ fn search(node: &Node, path: &str, findings: &mut Vec<Finding>) {
             let message = format!(
                 "is under {parent} (line {line}), not under `labels`: move it into `labels` or `deploy.labels`, indented below that key"
             );
-            findings.push(Finding::new(label, if is_fixed { Severity::Error } else { Severity::Warning }, message));
+            findings.push(LabelFinding::new(
+                label,
+                if is_fixed { Severity::Error } else { Severity::Warning },
+                message,
+            ));
         }
     };
     for item in node.items().iter().filter(|_| matches!(node.value, Value::List(_))) {

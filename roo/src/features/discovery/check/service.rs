@@ -6,7 +6,7 @@ use roo_docker::{DefaultRule, Description, Exposed, Ports, is_proxy_variable};
 
 use super::entry_points::Traefik;
 use super::exposure::is_api_variable;
-use super::labels::{self, Finding};
+use super::labels::{self, LabelFinding};
 use super::ports::{self, Port};
 use super::scope::Scope;
 use crate::error::Failure;
@@ -41,7 +41,7 @@ pub(super) struct Declared {
     pub(super) ports: Vec<Port>,
     pub(super) networks: BTreeSet<String>,
     pub(super) has_network_mode: bool,
-    pub(super) findings: Vec<Finding>,
+    pub(super) findings: Vec<LabelFinding>,
 }
 
 impl Declared {

@@ -78,6 +78,7 @@ pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
         .scoped("/roo/v1/requests", get(requests::tail))
         .scoped("/roo/v1/top", get(requests::top))
         .scoped("/roo/v1/attention", get(monitor::attention))
+        .scoped("/roo/v1/checks", get(monitor::checks))
         .scoped("/roo/v1/explain", get(explain::explain))
         .admin("/roo/v1/access-log/reopen", post(access_log::reopen))
         .admin("/roo/v1/notify/test", post(notify::test))

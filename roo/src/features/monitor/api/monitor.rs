@@ -1,18 +1,20 @@
-//! `/roo/v1/traffic`, `/roo/v1/instances`, `/roo/v1/attention` and `/roo/v1/doctor`: views of the whole cluster.
+//! `/roo/v1/traffic`, `/roo/v1/instances`, `/roo/v1/attention`, `/roo/v1/checks` and `/roo/v1/doctor`: views of the whole cluster.
 
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderName};
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::{MonitorApi, Shared};
 use crate::api::{ApiError, InPath, InQuery, Rights};
 use crate::features::monitor::Selection;
-use crate::features::monitor::doctor::{self, Diagnosis};
+use crate::features::monitor::doctor::Diagnosis;
 use crate::features::monitor::finding::Findings;
 use crate::features::monitor::status::Statuses;
 use crate::features::routes::api::routes::rule_in;
 use crate::features::routes::model::Route;
+use crate::model::check::{About, Check, Row};
 use crate::model::traffic::{RouteHealth, Traffic};
 use crate::store::keys;
 
@@ -50,12 +52,23 @@ pub(crate) async fn attention(State(api): Shared, rights: Rights) -> Json<Findin
 /// Whether the caller may see a problem whose subject is not a route.
 pub(super) fn may_see(rights: &Rights, check: &str, subject: Option<&str>) -> bool {
     let subject = subject.unwrap_or_default();
-    match check {
-        "certificate" => rights.may_list_certificate(subject),
-        "deployment" | "label" | "service" => rights.may_list_service(subject),
-        "expiry" | "port" => rights.may_list(keys::ROUTE_PREFIX),
-        _ => true,
+    match Row::named(check).about {
+        About::Certificate => rights.may_list_certificate(subject),
+        About::Service => rights.may_list_service(subject),
+        About::Expiry | About::Port => rights.may_list(keys::ROUTE_PREFIX),
+        About::Cluster | About::Node | About::Route | About::Pause | About::Other => true,
     }
+}
+
+/// The response of `/roo/v1/checks`.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct CheckList {
+    checks: Vec<&'static Row>,
+}
+
+/// `GET /roo/v1/checks`.
+pub(crate) async fn checks() -> Json<CheckList> {
+    Json(CheckList { checks: Check::ALL.iter().map(|check| check.row()).collect() })
 }
 
 /// `?skip=dns,api`.
@@ -69,7 +82,7 @@ pub(crate) struct DoctorQuery {
 /// `GET /roo/v1/doctor`.
 pub(crate) async fn doctor(State(api): Shared, query: InQuery<DoctorQuery>) -> Result<Json<Diagnosis>, ApiError> {
     let Query(DoctorQuery { skip }) = query?;
-    let skip: Result<Vec<_>, _> = skip.split(',').filter(|name| !name.is_empty()).map(doctor::check_named).collect();
+    let skip: Result<Vec<Check>, _> = skip.split(',').filter(|name| !name.is_empty()).map(str::parse).collect();
     Ok(Json(api.monitor.doctor(&skip.map_err(|error| ApiError::bad_request("bad-query", error))?).await))
 }
 

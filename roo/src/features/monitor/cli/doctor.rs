@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::Args as ClapArgs;
 use clap::builder::styling::{AnsiColor, Style};
@@ -11,8 +12,9 @@ use crate::cli::client::ClientArgs;
 use crate::cli::output::{self, printable};
 use crate::error::Failure;
 use crate::features::monitor::attention;
-use crate::features::monitor::doctor::{self, Check, Diagnosis};
+use crate::features::monitor::doctor::{CheckResult, Diagnosis};
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::model::check::Check;
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
@@ -22,12 +24,13 @@ pub(crate) struct Args {
     #[arg(long)]
     strict: bool,
     /// Leave out checks, such as dns,api
-    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = doctor::check_named)]
-    skip: Vec<&'static str>,
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = Check::from_str)]
+    skip: Vec<Check>,
 }
 
 pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
-    let diagnosis = match args.client.json(&format!("/roo/v1/doctor?skip={}", args.skip.join(","))).await {
+    let skip: Vec<&str> = args.skip.iter().map(|check| check.name()).collect();
+    let diagnosis = match args.client.json(&format!("/roo/v1/doctor?skip={}", skip.join(","))).await {
         Ok(diagnosis) => diagnosis,
         Err(Failure::Unreachable(cause)) => {
             print(args, &without_node(&args.client, &cause));
@@ -54,10 +57,11 @@ fn without_node(client: &ClientArgs, cause: &str) -> Diagnosis {
         "{hint}; any other node can check the cluster too. If the node has exited, its log says why: \
          `journalctl -u roo`, `docker logs CONTAINER`, or on Swarm `docker service logs SERVICE`"
     );
-    let mut findings = vec![Finding::new("node", Severity::Error, message, fix)];
+    let mut findings = vec![Finding::new(Check::Node, Severity::Error, message, fix)];
     let directory = client.flags().remove("data-dir").or_else(|| std::env::var("ROO_DATA_DIR").ok()).map(PathBuf::from);
     findings.extend(directory.and_then(|directory| attention::disk("this machine", &directory, 0, false)));
-    let checks = ["node", "disk"].into_iter().filter_map(|check| Check::failed(check, &findings)).collect();
+    let checks =
+        [Check::Node, Check::Disk].into_iter().filter_map(|check| CheckResult::failed(check, &findings)).collect();
     Diagnosis { checks, found: findings.into() }
 }
 
@@ -65,7 +69,7 @@ fn print(args: &Args, diagnosis: &Diagnosis) {
     if args.client.json {
         return output::json(&json!(diagnosis));
     }
-    for Check { check, status, summary } in &diagnosis.checks {
+    for CheckResult { check, status, summary } in &diagnosis.checks {
         let mut findings = diagnosis.found.findings.iter().filter(|finding| finding.check == *check).peekable();
         if findings.peek().is_none() {
             print_line(status, check, summary);

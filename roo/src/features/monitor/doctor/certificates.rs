@@ -7,9 +7,10 @@ use crate::features::certs::import::{INCOMPLETE_CHAIN_FIX, incomplete_chain};
 use crate::features::certs::status::is_imported;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::{Monitor, certificate_fix};
+use crate::model::check::Check;
 
-pub(super) async fn check(monitor: &Monitor, skip: &[&'static str]) -> Vec<Finding> {
-    if skip.contains(&"certificate") {
+pub(super) async fn check(monitor: &Monitor, skip: &[Check]) -> Vec<Finding> {
+    if skip.contains(&Check::Certificate) {
         return Vec::new();
     }
     let mut findings = incomplete_chains(monitor).await;
@@ -31,7 +32,7 @@ async fn unusable_ca(monitor: &Monitor, config: &AcmeConfig) -> Option<Finding> 
 
     let message = format!("the CA {directory} cannot issue certificates: {}", problem.message);
     let fix = certificate_fix::of_setting(problem.kind).unwrap_or("check the settings for this CA");
-    Some(Finding::new("certificate", Severity::Warning, message, fix).about(directory))
+    Some(Finding::new(Check::Certificate, Severity::Warning, message, fix).about(directory))
 }
 
 async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
@@ -50,7 +51,8 @@ async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
 
         // A certificate is stored once for each of its names.
         if findings.iter().all(|finding| finding.message != message) {
-            findings.push(Finding::new("certificate", Severity::Warning, message, INCOMPLETE_CHAIN_FIX).about(name));
+            findings
+                .push(Finding::new(Check::Certificate, Severity::Warning, message, INCOMPLETE_CHAIN_FIX).about(name));
         }
     }
     findings

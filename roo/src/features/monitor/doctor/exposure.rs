@@ -12,6 +12,7 @@ use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::routes::relays::{MESH_FIX, ipv6_fix};
 use crate::input::address::is_private;
+use crate::model::check::Check;
 
 /// The settings of one node.
 #[derive(Serialize, Deserialize)]
@@ -97,7 +98,7 @@ impl Exposure {
         } else {
             return None;
         };
-        Some(Finding::new("api", severity, message, fix).about(node.id))
+        Some(Finding::new(Check::Api, severity, message, fix).about(node.id))
     }
 
     fn proxied_listener(&self) -> Option<&u16> {
@@ -112,7 +113,7 @@ impl Exposure {
              from an IPv6 client or from the Docker host itself"
         );
         let fix = ipv6_fix(matches!(self.swarm, Swarm::Published { .. }));
-        Some(Finding::new("ingress", Severity::Warning, message, fix))
+        Some(Finding::new(Check::Ingress, Severity::Warning, message, fix))
     }
 
     fn ingress_finding(&self) -> Option<Finding> {
@@ -125,7 +126,7 @@ impl Exposure {
                  allowlists see only the mesh's private address",
                 hidden.join(" and ")
             );
-            Finding::new("ingress", Severity::Warning, message, MESH_FIX)
+            Finding::new(Check::Ingress, Severity::Warning, message, MESH_FIX)
         })
     }
 }
@@ -162,17 +163,17 @@ pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut R
             .flatten()
         {
             // All tasks of a service report its published ports, and a relay's error for the API says more.
-            let is_same_api = |known: &Finding| known.check == "api" && known.subject == finding.subject;
+            let is_same_api = |known: &Finding| known.check == Check::Api && known.subject == finding.subject;
             if !results.findings.iter().any(|known| *known == finding || is_same_api(known)) {
                 results.findings.push(finding);
             }
         }
     }
     if is_locked {
-        results.notes.push(("api", "ok", "the API is locked".to_owned()));
+        results.notes.push((Check::Api, "ok", "the API is locked".to_owned()));
     } else if reports.iter().any(|(_, report)| report.exposure.api.is_some_and(|api| !api.ip().is_loopback())) {
         results.notes.push((
-            "api",
+            Check::Api,
             "ok",
             "private addresses can read every key until you run `roo api lock`".to_owned(),
         ));
@@ -192,10 +193,10 @@ fn note_ingress(reports: &[(Node, Report)], results: &mut Results) {
     if all().any(|it| it.proxied_listener().is_some()) {
         let summary =
             "Docker would hide the addresses of IPv6 clients, but Roo has seen no such client since its start";
-        results.notes.push(("ingress", "ok", summary.to_owned()));
+        results.notes.push((Check::Ingress, "ok", summary.to_owned()));
     } else if !all().any(is_checked) {
         let reason =
             all().find_map(|it| if let Swarm::Unknown { reason } = &it.swarm { Some(reason.as_str()) } else { None });
-        results.skip("ingress", reason.unwrap_or("Roo knows of no ports that Docker publishes for it"));
+        results.skip(Check::Ingress, reason.unwrap_or("Roo knows of no ports that Docker publishes for it"));
     }
 }

@@ -16,9 +16,10 @@ use super::{Report, Results};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::{self, Node};
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::model::check::Check;
 use crate::store::clock;
 
-pub(super) const CHECKS: [&str; 3] = ["peers", "mtu", "clock"];
+pub(super) const CHECKS: [Check; 3] = [Check::Peers, Check::Mtu, Check::Clock];
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const CLOCK_READS: usize = 3;
@@ -146,7 +147,7 @@ pub(super) fn check(status: &Status, reports: &[(Node, Report)], results: &mut R
         return CHECKS.into_iter().for_each(|check| results.skip(check, "there is no other node"));
     }
     if links().all(|(_, link)| link.mtu().is_none()) {
-        results.skip("mtu", "no other node is reachable");
+        results.skip(Check::Mtu, "no other node is reachable");
     }
     let mut by_target: BTreeMap<String, Vec<(&Node, &Link)>> = BTreeMap::new();
     links().for_each(|(from, link)| by_target.entry(link.subject()).or_default().push((from, link)));
@@ -158,7 +159,7 @@ pub(super) fn check(status: &Status, reports: &[(Node, Report)], results: &mut R
     let own = reports.iter().find(|(node, _)| node.id == status.node_id);
     match own.and_then(|(node, report)| skews(node, &report.links)) {
         Some(findings) => results.findings.extend(findings),
-        None => results.skip("clock", "no other node answers"),
+        None => results.skip(Check::Clock, "no other node answers"),
     }
 }
 
@@ -167,7 +168,7 @@ fn unreachable(links: &[(&Node, &Link)]) -> Option<Finding> {
     let (link, (problem, fix)) = links.iter().find_map(|(_, link)| Some((link, link.failure()?)))?;
     let sources = sources(links, |link| link.failure().is_some());
     let message = format!("{} is unreachable from {sources}: {problem}", link.target());
-    Some(Finding::new("peers", Severity::Error, message, fix).about(link.subject()))
+    Some(Finding::new(Check::Peers, Severity::Error, message, fix).about(link.subject()))
 }
 
 /// `links` lead to one node.
@@ -186,7 +187,7 @@ fn black_hole(links: &[(&Node, &Link)]) -> Option<Finding> {
         "lower the MTU of the nodes' network to {passing}; on Swarm, create the overlay network again with \
          `--opt com.docker.network.driver.mtu={passing}`"
     );
-    Some(Finding::new("mtu", Severity::Error, message, fix).about(link.subject()))
+    Some(Finding::new(Check::Mtu, Severity::Error, message, fix).about(link.subject()))
 }
 
 fn sources(links: &[(&Node, &Link)], is_affected: impl Fn(&Link) -> bool) -> String {
@@ -207,7 +208,9 @@ fn different_mtus<'a>(links: impl Iterator<Item = (&'a Node, &'a Link)>) -> Vec<
         if let Some((other, higher)) = mtus.get(&(*to, *from)).filter(|(_, reverse)| reverse > mtu) {
             let message = format!("{node} has an MTU of {mtu} towards {other}, which has {higher}");
             let fix = format!("set the MTU to {mtu} on all nodes, or larger UDP datagrams are lost");
-            findings.entry(from).or_insert_with(|| Finding::new("mtu", Severity::Warning, message, fix).about(from));
+            findings
+                .entry(from)
+                .or_insert_with(|| Finding::new(Check::Mtu, Severity::Warning, message, fix).about(from));
         }
     }
     findings.into_values().collect()
@@ -218,7 +221,7 @@ fn reset_clock(own: &Node) -> Option<Finding> {
     let now = Timestamp::now();
     (now < CLOCK_MIN).then(|| {
         let message = format!("the clock of {own} shows {now:.0}, which is before this release of Roo");
-        Finding::new("clock", Severity::Error, message, CLOCK_FIX).about(own.id)
+        Finding::new(Check::Clock, Severity::Error, message, CLOCK_FIX).about(own.id)
     })
 }
 
@@ -242,7 +245,7 @@ fn skews(own: &Node, links: &[Link]) -> Option<Vec<Finding>> {
                 seconds => format!("{:.0} days", seconds / 86_400.0),
             };
             let message = format!("the clock of {node} is {amount} {direction} that of {reference}");
-            Finding::new("clock", Severity::error_if(certain >= SKEW_ERROR_MS), message, CLOCK_FIX).about(id)
+            Finding::new(Check::Clock, Severity::error_if(certain >= SKEW_ERROR_MS), message, CLOCK_FIX).about(id)
         })
     };
     Some(clocks.iter().filter_map(finding).collect())

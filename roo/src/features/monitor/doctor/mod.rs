@@ -30,7 +30,7 @@ use super::{Monitor, Selection, attention};
 use crate::cli::output::counted;
 use crate::config::{Config, DockerAt};
 use crate::features::routes::web_root;
-use crate::input::quote;
+use crate::model::check::Check;
 use crate::process::fd_limit;
 use crate::store::keys;
 
@@ -38,39 +38,6 @@ use crate::store::keys;
 const TOPIC: &str = "doctor/1";
 /// Longer than the probes of a node take.
 const TIMEOUT: Duration = Duration::from_secs(12);
-
-/// All checks in the order of the output, each with its summary if it passes.
-const CHECKS: [(&str, &str); 29] = [
-    ("quorum", "the cluster has a leader"),
-    ("node", "all nodes answer"),
-    ("peers", "every node reaches every other node"),
-    ("mtu", "full-size packets pass between the nodes"),
-    ("clock", "the clocks agree within a second"),
-    ("voters", "the number of voters is odd"),
-    ("disk", "all nodes have enough free space, no disk is slow, and no data was set aside or deleted"),
-    ("buffers", "no upload has lacked buffer space in the last 10 minutes"),
-    ("memory", "no transfer was refused or closed for lack of memory in the last 10 minutes"),
-    ("store", "the store is below its quota"),
-    ("backup", "no node with --backup-dir is late or writes into its container"),
-    ("descriptors", "the open file limits allow --connections"),
-    ("api", "the API listens only on loopback; `roo api lock` requires a token there too"),
-    ("ingress", "Docker is not known to hide client addresses"),
-    ("dns", "the routed names resolve to this cluster"),
-    ("failover", "--failover-dns has withdrawn no address"),
-    ("docker", "no node reports a Docker error, and on Swarm one reads the services"),
-    ("label", "no label is invalid"),
-    ("service", "no Docker service is down, apart from those of routes under `instances`"),
-    ("deployment", "no update of a routed Swarm service is stuck, was rolled back or is paused"),
-    ("port", "no port is known to be closed or unpublished"),
-    ("route", "no route is closed or unintentionally open"),
-    ("instances", "no instance refuses connections or is known to be unhealthy"),
-    ("errors", "no route fails its check of `/`, or over 5 % of its recent requests"),
-    ("pause", "no route is paused"),
-    ("domain", "no domains.ask endpoint is known to fail"),
-    ("update", "no update of an external source fails"),
-    ("certificate", "no certificate fails or expires soon"),
-    ("expiry", "no client certificate, client CA, revocation list, internal root or token expires soon"),
-];
 
 /// What the checks need of this node's configuration.
 pub(super) struct Settings {
@@ -128,26 +95,27 @@ impl Settings {
 /// The response of `/roo/v1/doctor`.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Diagnosis {
-    pub(crate) checks: Vec<Check>,
+    pub(crate) checks: Vec<CheckResult>,
     #[serde(flatten)]
     pub(crate) found: Findings,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Check {
+#[schemars(rename = "Check")]
+pub(crate) struct CheckResult {
     pub(crate) check: String,
     #[schemars(extend("enum" = ["ok", "warning", "error", "skipped"]))]
     pub(crate) status: String,
     pub(crate) summary: String,
 }
 
-impl Check {
+impl CheckResult {
     /// The result of a check that has some of `findings`; `None` if it has none.
-    pub(crate) fn failed(check: &str, findings: &[Finding]) -> Option<Self> {
+    pub(crate) fn failed(check: Check, findings: &[Finding]) -> Option<Self> {
         let own = || findings.iter().filter(|finding| finding.check == check);
         let status = if own().map(|finding| finding.severity).min()? == Severity::Error { "error" } else { "warning" };
         let summary = counted(own().count(), "finding");
-        Some(Self { check: check.to_owned(), status: status.to_owned(), summary })
+        Some(Self { check: check.to_string(), status: status.to_owned(), summary })
     }
 }
 
@@ -156,12 +124,24 @@ impl Check {
 struct Results {
     findings: Vec<Finding>,
     /// The status and summary of checks that could not run, or only in part. A finding takes precedence.
-    notes: Vec<(&'static str, &'static str, String)>,
+    notes: Vec<(Check, &'static str, String)>,
 }
 
 impl Results {
-    fn skip(&mut self, check: &'static str, reason: impl Into<String>) {
+    fn skip(&mut self, check: Check, reason: impl Into<String>) {
         self.notes.push((check, "skipped", reason.into()));
+    }
+
+    fn of(&self, check: Check) -> CheckResult {
+        if let Some(failed) = CheckResult::failed(check, &self.findings) {
+            return failed;
+        }
+
+        let (status, summary) = match self.notes.iter().rfind(|(noted, ..)| *noted == check) {
+            Some((_, status, summary)) => (*status, summary.as_str()),
+            None => ("ok", check.row().summary),
+        };
+        CheckResult { check: check.to_string(), status: status.to_owned(), summary: summary.to_owned() }
     }
 }
 
@@ -178,13 +158,6 @@ struct Report {
     web_roots: Vec<Finding>,
 }
 
-/// The check that `name` stands for.
-pub(crate) fn check_named(name: &str) -> Result<&'static str, String> {
-    let names = CHECKS.map(|(check, _)| check);
-    let unknown = || format!("{} is not a check; use one of {}", quote(name), names.join(", "));
-    names.into_iter().find(|check| *check == name).ok_or_else(unknown)
-}
-
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     links::serve(monitor);
     calls::serve(monitor, TOPIC, |monitor, probes_links: bool| async move {
@@ -199,12 +172,12 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 
 impl Monitor {
     /// Runs all checks but those to `skip`, on all nodes.
-    pub(crate) async fn doctor(&self, skip: &[&'static str]) -> Diagnosis {
+    pub(crate) async fn doctor(&self, skip: &[Check]) -> Diagnosis {
         let probes_links = links::CHECKS.iter().any(|check| !skip.contains(check));
-        let names = async { if skip.contains(&"dns") { Results::default() } else { names::check(self).await } };
+        let names = async { if skip.contains(&Check::Dns) { Results::default() } else { names::check(self).await } };
         let reports = calls::ask_all::<Report>(&self.store, TOPIC, &probes_links, TIMEOUT);
         let attention = async {
-            if !skip.contains(&"instances") {
+            if !skip.contains(&Check::Instances) {
                 self.connect_on_all_nodes().await;
             }
             self.attention_with_statuses(&Selection::All).await
@@ -217,10 +190,10 @@ impl Monitor {
         results.findings.extend(open_scripts(self).await);
         for (node, error) in &reports.missing {
             let subject = Some(node.id.to_string());
-            if !results.findings.iter().any(|finding| finding.check == "node" && finding.subject == subject) {
+            if !results.findings.iter().any(|finding| finding.check == Check::Node && finding.subject == subject) {
                 let message = format!("{node} was not checked: {error}");
                 let fix = "run `roo doctor` on that node";
-                results.findings.push(Finding::new("node", Severity::Warning, message, fix).about(node.id));
+                results.findings.push(Finding::new(Check::Node, Severity::Warning, message, fix).about(node.id));
             }
         }
 
@@ -237,7 +210,7 @@ impl Monitor {
         }
 
         // Without the findings of their routes, the outages are reported by service.
-        if skip.contains(&"instances") {
+        if skip.contains(&Check::Instances) {
             for finding in statuses.docker.outages.iter().map(|outage| attention::outage(&statuses, outage)) {
                 if !results.findings.iter().any(|it| it.check == finding.check && it.subject == finding.subject) {
                     results.findings.push(finding);
@@ -248,16 +221,12 @@ impl Monitor {
         results.findings.extend(reports.iter().filter_map(|(_, report)| report.slow_disk.clone()));
         results.findings.extend(reports.into_iter().filter_map(|(_, report)| report.descriptors));
 
-        let Results { mut findings, mut notes } = results;
-        findings.retain(|finding| !skip.contains(&finding.check.as_str()));
-        notes.extend(skip.iter().map(|check| (*check, "skipped", "as requested".to_owned())));
-        let check = |(check, passed): (&str, &str)| {
-            let note = notes.iter().rfind(|(name, ..)| *name == check);
-            let (status, summary) = note.map_or(("ok", passed), |(_, status, summary)| (*status, summary.as_str()));
-            let passed = || Check { check: check.to_owned(), status: status.to_owned(), summary: summary.to_owned() };
-            Check::failed(check, &findings).unwrap_or_else(passed)
-        };
-        Diagnosis { checks: CHECKS.into_iter().map(check).collect(), found: findings.into() }
+        results.findings.retain(|finding| skip.iter().all(|check| finding.check != *check));
+        skip.iter().for_each(|check| results.skip(*check, "as requested"));
+        Diagnosis {
+            checks: Check::ALL.iter().map(|check| results.of(*check)).collect(),
+            found: results.findings.into(),
+        }
     }
 }
 
@@ -265,7 +234,8 @@ impl Monitor {
 async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
     let state = monitor.routes.state();
     let rules = state.rules().collect();
-    let finding = |it: web_root::Problem| Finding::new("route", Severity::Warning, it.message, it.fix).about(it.rule);
+    let finding =
+        |it: web_root::WebRootProblem| Finding::new(Check::Route, Severity::Warning, it.message, it.fix).about(it.rule);
     web_root::check_on_node(&monitor.control, &state.table, rules).await.into_iter().map(finding).collect()
 }
 
@@ -273,7 +243,7 @@ async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
 async fn open_scripts(monitor: &Monitor) -> Vec<Finding> {
     let found = monitor.control.exception_findings(&monitor.routes.state().table, None).await;
     let finding = |it: RuleFinding| {
-        Finding::new("route", Severity::Warning, format!("route {}", it.problem), it.fix).about(it.key)
+        Finding::new(Check::Route, Severity::Warning, format!("route {}", it.problem), it.fix).about(it.key)
     };
     found.open_scripts.into_iter().map(finding).collect()
 }
@@ -286,7 +256,7 @@ fn voters(status: &Status) -> Option<Finding> {
             status.members.len()
         );
         let fix = "make the demoted nodes vote again with `roo node promote`";
-        return Some(Finding::new("voters", Severity::Warning, message, fix));
+        return Some(Finding::new(Check::Voters, Severity::Warning, message, fix));
     }
     (voters > 0 && voters.is_multiple_of(2)).then(|| {
         let message = format!(
@@ -295,7 +265,7 @@ fn voters(status: &Status) -> Option<Finding> {
             voters - 1
         );
         let fix = "add a node, or make a learner vote with `roo node promote`";
-        Finding::new("voters", Severity::Warning, message, fix)
+        Finding::new(Check::Voters, Severity::Warning, message, fix)
     })
 }
 
@@ -319,5 +289,5 @@ fn descriptors(node: &Node, connections: u64) -> Option<Finding> {
         "raise the limit to {} (`ulimit -Hn`, systemd's LimitNOFILE=, `ulimits:` in a Compose file), or lower --connections",
         fd_limit::needed_for(connections).max(2 * open)
     );
-    Some(Finding::new("descriptors", Severity::error_if(is_exhausted), message, fix).about(node.id))
+    Some(Finding::new(Check::Descriptors, Severity::error_if(is_exhausted), message, fix).about(node.id))
 }

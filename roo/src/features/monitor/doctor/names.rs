@@ -23,6 +23,7 @@ use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::http_client::{ConnectError, Connection, may_dial};
+use crate::model::check::Check;
 use crate::store::keys;
 
 const NAMES_MAX: usize = 1000;
@@ -60,7 +61,7 @@ pub(super) async fn check(monitor: &Monitor) -> Results {
     let hosts = hosts.chain(monitor.settings.dashboard_host.clone().map(HostPattern::Exact));
     let names: BTreeSet<String> = hosts.filter(is_in_dns).map(|host| host.to_string()).collect();
     if names.is_empty() {
-        results.skip("dns", "no route has a DNS name");
+        results.skip(Check::Dns, "no route has a DNS name");
         return results;
     }
 
@@ -89,7 +90,7 @@ pub(super) async fn check(monitor: &Monitor) -> Results {
     }
     if checked < names.len() {
         let summary = format!("{checked} of {} routed names could be verified", names.len());
-        results.notes.push(("dns", if checked == 0 { "skipped" } else { "ok" }, summary));
+        results.notes.push((Check::Dns, if checked == 0 { "skipped" } else { "ok" }, summary));
     }
     results
 }
@@ -202,7 +203,7 @@ fn finding(
         }
         _ => return None,
     };
-    Some(Finding::new("dns", severity, message, fix).about(name))
+    Some(Finding::new(Check::Dns, severity, message, fix).about(name))
 }
 
 #[cfg(test)]

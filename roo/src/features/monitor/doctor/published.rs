@@ -9,6 +9,7 @@ use roo_docker::{KinError, Publication};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::routes::relays::Relay;
+use crate::model::check::Check;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -29,7 +30,7 @@ impl UnpublishedPort {
     }
 
     pub(in crate::features::monitor) fn finding(self) -> Finding {
-        Finding::new("port", self.severity, self.message, self.fix).about(self.address)
+        Finding::new(Check::Port, self.severity, self.message, self.fix).about(self.address)
     }
 }
 

@@ -9,6 +9,7 @@ use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::{Monitor, Selection};
 use crate::features::routes::relays::Relay;
+use crate::model::check::Check;
 
 const ROUTES_NAMED_MAX: usize = 5;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -66,7 +67,7 @@ impl Monitor {
             relay.effect(),
             open_access(self.settings.needs_token)
         );
-        Some(Finding::new("api", Severity::Error, message, API_FIX).about(node.id))
+        Some(Finding::new(Check::Api, Severity::Error, message, API_FIX).about(node.id))
     }
 
     fn trusted_relay(&self, node: &Node, relay: &Relay) -> Option<Finding> {
@@ -83,7 +84,10 @@ impl Monitor {
 
         let flags = flags.join(" and ");
         let message = format!("strangers pass {flags} on {node} and can claim any address, because {}", relay.effect());
-        Some(Finding::new("ingress", Severity::Error, message, relay.list_fix()).about(format!("{}/proxies", node.id)))
+        Some(
+            Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix())
+                .about(format!("{}/proxies", node.id)),
+        )
     }
 
     /// One finding for all routes, since one policy may cover thousands.
@@ -100,6 +104,9 @@ impl Monitor {
             named.push(format!("and the lists of {} more", rules.len() - ROUTES_NAMED_MAX));
         }
         let message = format!("on {node}, {}, so strangers pass {}", relay.effect(), named.join(", "));
-        Some(Finding::new("ingress", Severity::Error, message, relay.list_fix()).about(format!("{}/routes", node.id)))
+        Some(
+            Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix())
+                .about(format!("{}/routes", node.id)),
+        )
     }
 }

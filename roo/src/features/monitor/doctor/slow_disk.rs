@@ -3,6 +3,7 @@
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::model::check::Check;
 
 pub(super) fn check(monitor: &Monitor) -> Option<Finding> {
     let sync_time = monitor.store.slow_sync_time()?;
@@ -14,5 +15,5 @@ pub(super) fn check(monitor: &Monitor) -> Option<Finding> {
         sync_time.as_millis()
     );
     let fix = "move --data-dir to a faster disk, or reduce other I/O on this one; three fast writes clear this warning";
-    Some(Finding::new("disk", Severity::Warning, message, fix).about(node.id))
+    Some(Finding::new(Check::Disk, Severity::Warning, message, fix).about(node.id))
 }

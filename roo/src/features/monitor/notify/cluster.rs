@@ -13,6 +13,7 @@ use super::{Notifier, QUEUED};
 use crate::features::monitor::status::Status;
 use crate::features::monitor::{Monitor, Selection, now_millis};
 use crate::features::routes::{State, Stored};
+use crate::model::check::Check;
 use crate::store::lock::{Fenced, Lock, Locks};
 use crate::store::{keys, singleton};
 
@@ -70,7 +71,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
         if status.is_ready() {
             reporter.update(&mut outbox, &poll, |problem| {
                 let is_member = status.members.iter().any(|member| problem.subject == Some(member.id.to_string()));
-                if matches!(problem.check.as_str(), "node" | "backup") && !is_member {
+                if (problem.check == Check::Node || problem.check == Check::Backup) && !is_member {
                     problem.message.push_str("; it was removed from the cluster");
                 } else if rule_of(problem).is_some_and(|rule| !poll.routes.contains_key(rule)) {
                     problem.message.push_str("; the route was removed");

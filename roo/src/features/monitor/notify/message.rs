@@ -96,7 +96,7 @@ pub(super) fn shortened(finding: &Finding) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::monitor::finding::Severity;
+    use crate::model::check::{Check, Severity};
 
     #[test]
     fn the_chat_text_fits_discord_after_escaping_and_names_each_problem() {
@@ -105,7 +105,7 @@ mod tests {
         {
             let long = filler.repeat(999);
             let problem =
-                |n| shortened(&Finding::new("certificate", Severity::Error, format!("site{n} {long}"), &long));
+                |n| shortened(&Finding::new(Check::Certificate, Severity::Error, format!("site{n} {long}"), &long));
             let text = Message::new(status, (0..count).map(problem).collect()).chat_text();
             assert!(text.len() <= 2000 && text.matches('&').count() == text.matches(';').count(), "{text}");
             assert_eq!((text.matches("site").count(), text.ends_with("and 10 more")), (count.min(10), count == 20));

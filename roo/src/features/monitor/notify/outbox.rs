@@ -14,6 +14,7 @@ use super::routes::{RouteAlarms, rule_of};
 use super::{DROPPED, Notifier, SENT};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::reporting_nodes::ReportingNodes;
+use crate::model::check::About;
 use crate::store::clock;
 
 /// These two keep the stored value small. Further problems are reported when others have ended.
@@ -45,7 +46,7 @@ pub(super) fn topic(problem: &Finding) -> String {
 
 /// Whether something that was reported as expiring soon has now expired.
 fn has_expired(reported: &Finding, current: &Finding) -> bool {
-    matches!(current.check.as_str(), "certificate" | "expiry")
+    matches!(current.row().about, About::Certificate | About::Expiry)
         && (reported.severity, current.severity) == (Severity::Warning, Severity::Error)
 }
 
@@ -157,10 +158,10 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::monitor::finding::Severity;
+    use crate::model::check::Check;
 
     fn problem(subject: usize) -> Finding {
-        Finding::new("instances", Severity::Error, "é".repeat(999), "start it").about(subject)
+        Finding::new(Check::Instances, Severity::Error, "é".repeat(999), "start it").about(subject)
     }
 
     /// The messages after checks in which a problem is there (`X`) or not.

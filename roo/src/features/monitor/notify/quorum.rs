@@ -15,6 +15,7 @@ use super::outbox::{Backoff, Outbox};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::now_millis;
 use crate::features::monitor::{Monitor, calls};
+use crate::model::check::Check;
 use crate::store::lock::Locks;
 
 /// Only nodes with `--notify` answer, with a [`Peer`].
@@ -37,11 +38,11 @@ pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
     let checks = async {
         loop {
             tokio::time::sleep(notifier.interval).await;
-            let has_reported = |outbox: &Outbox, check: &str| outbox.reported.values().any(|it| it.check == check);
-            let quorum = quorum_loss(monitor, has_reported(&outbox, "quorum")).await;
-            let disk = full_disk(monitor, has_reported(&outbox, "disk")).await;
+            let has_reported = |outbox: &Outbox, check: Check| outbox.reported.values().any(|it| it.check == check);
+            let quorum = quorum_loss(monitor, has_reported(&outbox, Check::Quorum)).await;
+            let disk = full_disk(monitor, has_reported(&outbox, Check::Disk)).await;
             outbox.update(&quorum.into_iter().chain(disk).collect::<Vec<_>>(), &mut debounce, now_millis(), |_| {});
-            monitor.has_reported_quorum_loss.store(has_reported(&outbox, "quorum"), Ordering::Relaxed);
+            monitor.has_reported_quorum_loss.store(has_reported(&outbox, Check::Quorum), Ordering::Relaxed);
             while outbox.deliver(&notifier, &mut backoff).await {}
         }
     };
@@ -62,7 +63,7 @@ async fn quorum_loss(monitor: &Arc<Monitor>, has_reported: bool) -> Option<Findi
         status.node_id,
         status.members.len()
     );
-    Some(Finding::new("quorum", Severity::Error, message, monitor.store.wait()?.fix()))
+    Some(Finding::new(Check::Quorum, Severity::Error, message, monitor.store.wait()?.fix()))
 }
 
 /// The problem, if this node's disk is full and no other task reports that.

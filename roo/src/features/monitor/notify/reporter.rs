@@ -7,9 +7,10 @@ use roo_proxy::evidence::Millis;
 use super::debounce::Debounce;
 use super::outbox::{Outbox, topic};
 use super::routes::{is_resolved, rule_of};
-use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::finding::Finding;
 use crate::features::monitor::reporting_nodes::ReportingNodes;
-use crate::features::monitor::status::{Check, RouteState, Status};
+use crate::features::monitor::status::{RouteState, Status};
+use crate::model::check::Check;
 
 /// The result of one poll.
 pub(super) struct Poll {
@@ -93,16 +94,15 @@ impl Reporter {
 }
 
 fn is_alarming(finding: &Finding, poll: &Poll) -> bool {
-    match finding.check.as_str() {
+    if finding.check == Check::Errors {
         // A route that is only `degraded` has such a finding too.
-        check if check == Check::Errors.as_str() => rule_of(finding)
-            .and_then(|rule| poll.routes.get(rule))
-            .is_some_and(|status| status.verdict.state == RouteState::Failing),
-        // A second cluster is the subject. The module `quorum` reports a lost quorum, which has none.
-        "quorum" => finding.subject.is_some(),
-        "backup" | "buffers" | "certificate" | "deployment" | "disk" | "expiry" | "update" => true,
-        "docker" | "failover" | "instances" | "node" | "route" => finding.severity == Severity::Error,
-        "api" | "ingress" => finding.severity == Severity::Error,
-        _ => false,
+        let status = rule_of(finding).and_then(|rule| poll.routes.get(rule));
+        if status.is_none_or(|status| status.verdict.state != RouteState::Failing) {
+            return false;
+        }
     }
+
+    // The module `quorum` reports a lost quorum. A finding about a second cluster has that cluster as its subject.
+    let is_lost_quorum = finding.check == Check::Quorum && finding.subject.is_none();
+    finding.row().notifies.includes(finding.severity) && !is_lost_quorum
 }

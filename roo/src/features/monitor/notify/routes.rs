@@ -6,7 +6,8 @@ use roo_proxy::evidence::Millis;
 use serde::{Deserialize, Serialize};
 
 use crate::features::monitor::finding::Finding;
-use crate::features::monitor::status::{Check, Status};
+use crate::features::monitor::status::Status;
+use crate::model::check::{About, Check};
 
 const DAY: Millis = 24 * 3_600_000;
 /// How many times as long "Resolved" waits after the first, the second and any further alarm within a day.
@@ -16,8 +17,7 @@ const ROUTES_MAX: usize = 1000;
 
 /// The rule that a finding is about.
 pub(super) fn rule_of(finding: &Finding) -> Option<&str> {
-    let is_of_route = [Check::Route, Check::Instances, Check::Errors].iter().any(|it| it.as_str() == finding.check);
-    finding.subject.as_deref().filter(|_| is_of_route)
+    finding.subject.as_deref().filter(|_| finding.row().about == About::Route)
 }
 
 /// The latest alarms of each rule.
@@ -92,9 +92,9 @@ pub(super) fn is_resolved(open: &Finding, status: &Status, failing_age: Millis) 
     } else if status.facts.has_zero_share {
         // As for a removed rule, no request can succeed any more.
         true
-    } else if open.check == Check::Errors.as_str() {
+    } else if open.check == Check::Errors {
         !outcomes.share.is_degraded() && outcomes.success_age.is_some_and(|age| age <= failing_age)
     } else {
-        open.check == Check::Route.as_str() || !status.is_untested()
+        open.check == Check::Route || !status.is_untested()
     }
 }

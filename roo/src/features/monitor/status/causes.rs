@@ -4,8 +4,9 @@ use jiff::Timestamp;
 use roo_proxy::evidence::{Millis, RequestFailure};
 
 use super::decide::{Facts, Verdict};
-use super::state::{Check, RouteState};
+use super::state::RouteState;
 use crate::features::discovery::docker::deployment::Stage;
+use crate::model::check::Check;
 use crate::model::readiness::Problem;
 
 const DAY: Millis = 24 * 3_600_000;

@@ -58,7 +58,7 @@ impl ClusterFacts {
         }
         for (rule, mut seen) in facts.rules {
             for check in seen.failed_checks() {
-                self.reporting_nodes.add(check.as_str(), &rule, node.id);
+                self.reporting_nodes.add(check.name(), &rule, node.id);
             }
             seen.recent.add_age(age.as_millis() as u64);
             self.rules.entry(rule).or_insert_with(|| Vec::with_capacity(1)).push(seen);

@@ -5,10 +5,11 @@ use roo_proxy::Verified;
 use super::causes::{self, CAUSES};
 use super::node::Seen;
 use super::outcomes::Outcomes;
-use super::state::{Check, Level, RouteState};
+use super::state::{Level, RouteState};
 use crate::features::discovery::docker::deployment::Stage;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::routes::model::RouteStatus;
+use crate::model::check::Check;
 use crate::model::readiness::Problem;
 
 /// What is known about one rule.
@@ -137,7 +138,7 @@ impl Verdict {
         let check = self.check?;
         let subject = self.service.as_deref().filter(|_| check == Check::Deployment).unwrap_or(rule);
         let severity = Severity::error_if(self.state.level() == Level::Error);
-        Some(Finding::of(check.as_str(), severity, self.message(rule)).about(subject))
+        Some(Finding::of(check, severity, self.message(rule)).about(subject))
     }
 
     fn message(&self, rule: &str) -> Problem {

@@ -24,7 +24,7 @@ pub(super) use self::node::Recent;
 pub(crate) use self::node::{ITEMS_MAX, Seen};
 use self::outcomes::Outcomes;
 pub(super) use self::reports::learn_from_other_nodes;
-pub(crate) use self::state::{Check, RouteState};
+pub(crate) use self::state::RouteState;
 use super::attention::PORT_FIX;
 use super::calls::{self, NodeResponses};
 use super::finding::{Finding, Severity};
@@ -33,6 +33,7 @@ use super::{Monitor, Selection, now_millis};
 use crate::features::discovery::docker::deployment::{Deployment, Stage};
 use crate::features::discovery::docker::{Report, SwarmState, outage_problem, service_of};
 use crate::features::routes::{State, Stored, apply, value};
+use crate::model::check::Check;
 use crate::model::readiness::Problem;
 use crate::store::keys;
 

@@ -9,12 +9,12 @@ use roo_proxy::evidence::{Millis, Report, Summary};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::state::Check;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::deployment::Deployment;
 use crate::features::monitor::finding::Finding;
 use crate::features::monitor::traffic::Ranking;
 use crate::features::monitor::{Monitor, Selection};
+use crate::model::check::Check;
 use crate::model::readiness::Problem;
 
 /// The question is a [`Selection`] and the answer the [`NodeResponse`].

@@ -1,4 +1,4 @@
-//! The states of a route, their levels, and the doctor's checks that report them.
+//! The states of a route, and their levels.
 
 /// From the worst to the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,15 +20,6 @@ pub(crate) enum Level {
     Warning,
     Info,
     Ok,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Check {
-    Route,
-    Instances,
-    Errors,
-    /// Its subject is a service. That of the others is a rule.
-    Deployment,
 }
 
 impl RouteState {
@@ -80,17 +71,6 @@ impl Level {
             Self::Warning => "warning",
             Self::Info => "info",
             Self::Ok => "ok",
-        }
-    }
-}
-
-impl Check {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Route => "route",
-            Self::Instances => "instances",
-            Self::Errors => "errors",
-            Self::Deployment => "deployment",
         }
     }
 }

@@ -28,11 +28,12 @@ use super::loss::EntryLoss;
 use super::plan::put;
 use super::{Applier, Caller, Error};
 use crate::context::Context;
-use crate::context::problems::{Problem, Problems};
+use crate::context::problems::{Problems, TaskProblem};
 use crate::features::routes::apply::model::{Applied, ApplyRequest};
 use crate::features::routes::file::{self, RouteFile};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::{RouteCache, Writer};
+use crate::model::check::Check;
 use crate::process::essential;
 use crate::store::{as_seen, keys};
 use crate::task::spawn_blocking;
@@ -117,13 +118,13 @@ impl Follower {
 
     fn report(&self, error: Option<String>) {
         let Some(error) = error else {
-            self.problems.clear("route", "");
+            self.problems.clear(Check::Route, "");
             return;
         };
         let message = format!("cannot apply the file of --apply: {error}");
         let fix = "correct the file; routes stay as they are meanwhile";
-        let problem = Problem { hosts: Vec::new(), is_error: true, message, fix };
-        if self.problems.set("route", "", problem.clone()) != Some(problem) {
+        let problem = TaskProblem { hosts: Vec::new(), is_error: true, message, fix };
+        if self.problems.set(Check::Route, "", problem.clone()) != Some(problem) {
             tracing::error!(path = %self.path.display(), error, "--apply: cannot apply the file; retrying");
         }
     }

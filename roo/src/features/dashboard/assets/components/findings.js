@@ -24,17 +24,22 @@ export function badgeText(findings, omitted) {
   return `${findings.length}${omitted > 0 && findings.some(isFull) ? "+" : ""}`;
 }
 
+/** What the subjects of a check are, by the node's table of checks. @param {string} name */
+export function aboutOf(name) {
+  /** @type {import("../lib/resources.js").Resource<Api.Checks>} */
+  const table = use("/roo/v1/checks", { every: 60 });
+  return table.data?.checks.find(({ check }) => check === name)?.about;
+}
+
 /** The page that shows a finding's subject. @param {Api.Finding} finding */
 export function pageOf({ check, subject }) {
-  if (["quorum", "node", "disk", "buffers", "memory", "store", "port", "backup", "failover"].includes(check))
-    return { section: "nodes", link: href("nodes") };
+  const about = aboutOf(check);
+  if (about === "cluster" || about === "node" || about === "port") return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
-  if (["route", "instances", "errors"].includes(check))
-    return { section: "routes", link: href("routes", subject, { range: param("range") }) };
-  if (check === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
-  if (check === "certificate") return { section: "certificates", link: href("certificates", subject) };
-  if (["label", "service", "deployment"].includes(check))
-    return { section: "services", link: href("services", subject) };
+  if (about === "route") return { section: "routes", link: href("routes", subject, { range: param("range") }) };
+  if (about === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
+  if (about === "certificate") return { section: "certificates", link: href("certificates", subject) };
+  if (about === "service") return { section: "services", link: href("services", subject) };
   return undefined;
 }
 

@@ -1,7 +1,7 @@
 // The service catalog: services, their instances, and the routes that lead to them.
 
 import { card, empty, loaded, pageHeader, searchField, status, tag } from "../components/basics.js";
-import { findingList, useAttention } from "../components/findings.js";
+import { aboutOf, findingList, useAttention } from "../components/findings.js";
 import { routeTable } from "../components/route-table.js";
 import { PAGE_SIZE, paged, table } from "../components/table.js";
 import { url } from "../lib/api.js";
@@ -23,7 +23,7 @@ function state({ up, instances, scale }) {
 /** The problems of Docker services, or of one. @param {string} [name] */
 function problems(name) {
   const findings = useAttention().data?.findings.filter(
-    ({ check, subject }) => ["label", "service", "deployment", "docker"].includes(check) && (!name || subject === name),
+    ({ check, subject }) => (aboutOf(check) === "service" || check === "docker") && (!name || subject === name),
   );
   return findings?.length ? card("Needs attention", findingList(findings)) : null;
 }

@@ -6,6 +6,7 @@ use super::interval::FILE_BYTES_MAX;
 use super::*;
 use crate::features::monitor::finding::Severity;
 use crate::features::monitor::traffic::coverage::Coverage;
+use crate::model::check::Check;
 
 const DAY: u64 = 86_400;
 const NOW: u64 = 20_000 * DAY;
@@ -70,7 +71,8 @@ fn a_file_keeps_the_busiest_routes_within_its_size_and_all_in_the_total() {
     let (_directory, files) = files();
     let rule = |number: u64| format!("{number:0>60}");
     let mut interval = figures((1..=5000).map(|number| (rule(number), number)));
-    let finding = |n| Finding::new("certificate", Severity::Error, "é".repeat(999), "").about(format!("{n:x<999}"));
+    let finding =
+        |n| Finding::new(Check::Certificate, Severity::Error, "é".repeat(999), "").about(format!("{n:x<999}"));
     interval.problems = (0..200).filter_map(|number| problems::seen(&finding(number), NOW)).collect();
     files.add(NOW, &interval).unwrap();
     assert!(fs::metadata(files.path(RESOLUTIONS[0], NOW)).unwrap().len() <= FILE_BYTES_MAX as u64);
@@ -99,10 +101,10 @@ fn the_directory_stays_within_its_documented_size_and_outlasts_a_wrong_clock() {
 fn problems_are_joined_across_files_and_limited_to_the_scope() {
     let (_directory, files) = files();
     let findings = [
-        Finding::new("instances", Severity::Error, "route a is down: service private failed", "").about("a"),
-        Finding::new("errors", Severity::Warning, "", "").about("b"),
-        Finding::new("service", Severity::Error, "", "").about("a"),
-        Finding::new("label", Severity::Warning, "", ""),
+        Finding::new(Check::Instances, Severity::Error, "route a is down: service private failed", "").about("a"),
+        Finding::new(Check::Errors, Severity::Warning, "", "").about("b"),
+        Finding::new(Check::Service, Severity::Error, "", "").about("a"),
+        Finding::new(Check::Label, Severity::Warning, "", ""),
     ];
     for time in [NOW - 660, NOW - 600, NOW - 540, NOW] {
         let problems = findings.iter().filter_map(|finding| problems::seen(finding, time)).collect();
@@ -117,7 +119,8 @@ fn problems_are_joined_across_files_and_limited_to_the_scope() {
 #[test]
 fn only_a_reader_of_all_routes_gets_the_cause_of_an_outage() {
     let (_directory, files) = files();
-    let findings = ["instances", "route"].map(|check| Finding::new(check, Severity::Error, "private", "").about("a"));
+    let findings =
+        [Check::Instances, Check::Route].map(|check| Finding::new(check, Severity::Error, "private", "").about("a"));
     let problems = findings.iter().filter_map(|finding| problems::seen(finding, NOW)).collect();
     files.add(NOW, &Interval { problems, ..Interval::default() }).unwrap();
     for (scope, target, message) in [
@@ -133,7 +136,7 @@ fn only_a_reader_of_all_routes_gets_the_cause_of_an_outage() {
 
 #[test]
 fn only_the_latest_period_of_a_current_problem_is_ongoing() {
-    let down = |number: usize| Finding::new("instances", Severity::Error, "down", "").about(number);
+    let down = |number: usize| Finding::new(Check::Instances, Severity::Error, "down", "").about(number);
     let is_ongoing = |number, last_seen, current: std::ops::Range<usize>| {
         let current = current.map(down).collect::<Vec<_>>().into();
         problems::is_ongoing(&problems::seen(&down(number), last_seen).unwrap(), &current, NOW)

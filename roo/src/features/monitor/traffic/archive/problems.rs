@@ -13,7 +13,7 @@ const TEXT_BYTES_MAX: usize = 300;
 pub(super) fn seen(finding: &Finding, now: u64) -> Option<PastProblem> {
     let Finding { check, severity, subject, message, .. } = finding;
     let short = |text: &String| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
-    (*severity == Severity::Error || ["errors", "instances", "pause"].contains(&check.as_str())).then(|| PastProblem {
+    finding.row().recorded.includes(*severity).then(|| PastProblem {
         check: check.clone(),
         severity: *severity,
         subject: subject.as_ref().map(short),

@@ -13,6 +13,7 @@ use crate::features::monitor::model::history::PastProblem;
 use crate::features::monitor::requests::filter::covers;
 use crate::features::monitor::traffic::totals::Totals;
 use crate::features::monitor::traffic::window::Intervals;
+use crate::model::check::{self, About};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Query {
@@ -88,15 +89,16 @@ impl Query {
     /// The problem, if it affects the selected routes.
     fn select(&self, mut problem: PastProblem) -> Option<PastProblem> {
         let subject = problem.subject.as_deref().unwrap_or_default();
-        let is_selected = match problem.check.as_str() {
-            "quorum" | "node" => true,
-            "route" | "instances" | "errors" => self.includes(subject),
-            "certificate" => self.includes(&format!("{subject}:https")),
-            "pause" => ["", ":https", ":http"].iter().any(|scheme| self.includes(&format!("{subject}{scheme}"))),
+        let about = check::Row::named(&problem.check).about;
+        let is_selected = match about {
+            About::Cluster => true,
+            About::Route => self.includes(subject),
+            About::Certificate => self.includes(&format!("{subject}:https")),
+            About::Pause => ["", ":https", ":http"].iter().any(|scheme| self.includes(&format!("{subject}{scheme}"))),
             _ => self.is_of_all(),
         };
         // The cause may describe a Docker service or its labels, which are outside a scope of routes.
-        let is_outage = matches!(problem.check.as_str(), "instances" | "route") && problem.severity == Severity::Error;
+        let is_outage = about == About::Route && problem.severity == Severity::Error;
         if is_outage && !self.reads_all_routes() {
             problem.message = format!("route {subject} is down");
         }
