@@ -1,5 +1,6 @@
 //! The meaning of HTTP messages, independent of the version: failures, local replies, request ids, the client address.
 
+pub(crate) mod cache_control;
 pub(crate) mod cache_status;
 pub(crate) mod client_ip;
 pub(crate) mod cookie;

@@ -12,6 +12,8 @@ use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
 use crate::route::policy::{HealthProbe, duration_text};
 use crate::router::Entry;
+use crate::router::admitted_by::AdmittedBy;
+use crate::router::conditions::MatchInput;
 use crate::router::rewrite::Url;
 use crate::worker::admission::Admission;
 use crate::worker::shared::Shared;
@@ -91,6 +93,7 @@ impl<'a> Explainer<'a> {
             policy.explain(&mut explainer);
         }
         explainer.other_settings();
+        explainer.shared_caches(shared);
         explainer.effects.append(&mut explainer.response_effects);
         explainer
     }
@@ -123,6 +126,35 @@ impl<'a> Explainer<'a> {
         if matches!(self.forwarded, Ok(Some(_))) {
             self.forwarded = end.map(|_| None);
         }
+    }
+
+    /// Whether the response of a protected rule is private to caches in front of Roo, and why.
+    fn shared_caches(&mut self, shared: &Shared) {
+        let entry = self.entry;
+        let address = self.client;
+        let client = || address;
+        let request = MatchInput::new(self.request, &client);
+        let has_proxies = !shared.config.trusted_proxies.is_empty()
+            || !shared.config.proxy_protocol_from.is_empty()
+            || !shared.admission.listed_proxies.load().is_empty();
+
+        let effect = match AdmittedBy::of(entry).filter(|admitted_by| admitted_by.applies_to(entry, &request)) {
+            None if entry.route.is_protected() || entry.lifted.iter().any(|exceptions| exceptions.is_guard) => {
+                "not private: the request needs neither a login nor a listed address"
+            }
+            None => return,
+            Some(_) if entry.route.get(crate::fields::keys::CDN_CACHE) => "not private: the route has cdn_cache",
+            Some(_) if entry.allows_cdn_cache => "not private: the route's own Cache-Control has public or s-maxage",
+            Some(AdmittedBy::Login) => "private: the request needs a login",
+            Some(_) if !has_proxies => "not private: no proxy in front of Roo may pass a visitor's address on",
+            Some(AdmittedBy::Address(field)) => {
+                &format!("private if a proxy passes the visitor's address on: the rule has {field}")
+            }
+            Some(AdmittedBy::ExceptedNetwork) => {
+                "private if a proxy passes the visitor's address on: a policy excepts that address"
+            }
+        };
+        self.response_effect("cdn_cache", format!("the response is {effect}"));
     }
 
     /// The settings that compile to no policy.

@@ -194,12 +194,15 @@ impl RouteDocument {
 
     /// Whether a client needs a login, an address on an allow list, or a certificate. Deny lists and countries do not count.
     pub(crate) fn is_private(&self) -> bool {
-        let settings = self.settings();
-        let checks_credentials = settings.auth.as_ref().is_some_and(|auth| auth.basic.is_some() || auth.jwt.is_some());
-        let has_auth_service = !self.auth_services().is_empty();
-        let has_login = checks_credentials || has_auth_service || self.has(fields::keys::OIDC);
-        let has_allow_list = settings.allow_clients.is_some() || self.get(fields::keys::ALLOW_LISTS).is_some();
-        has_login || has_allow_list || self.client_tls.ca.is_some() && !self.client_tls.optional
+        let has_allow_list = self.settings().allow_clients.is_some() || self.get(fields::keys::ALLOW_LISTS).is_some();
+        self.has_login() || has_allow_list || self.client_tls.ca.is_some() && !self.client_tls.optional
+    }
+
+    /// Whether a request needs a password, a token, a session or the consent of an authentication service.
+    pub(crate) fn has_login(&self) -> bool {
+        let auth = self.settings().auth.as_ref();
+        let checks_credentials = auth.is_some_and(|auth| auth.basic.is_some() || auth.jwt.is_some());
+        checks_credentials || !self.auth_services().is_empty() || self.has(fields::keys::OIDC)
     }
 
     /// The fields with a [protection](Field::protection) that it has.

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
-use http::header::CACHE_CONTROL;
-
 use super::exceptions::{Derived, Lifted};
 use super::identity::identity_headers;
 use super::metrics::RouteMeasures;
@@ -47,36 +45,13 @@ pub(crate) struct Entry {
     /// See [`exceptions`](super::exceptions).
     pub(super) derived: Box<[Arc<Entry>]>,
     pub(crate) lifted: Lifted,
-    /// Whether it is derived from a rule that [is private](RouteDocument::is_private).
-    pub(crate) has_private_base: bool,
-    pub(crate) own_cache_control: OwnCacheControl,
+    /// See [`allows_cdn_cache`](super::admitted_by::allows_cdn_cache).
+    pub(crate) allows_cdn_cache: bool,
     /// The state of its limits, shared with the rules that are derived from it. The types belong to `pipeline`.
     pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
     /// What `max_connections` or `max_in_flight` counts. It outlives an edit, as connections and requests do.
     pub(crate) open: Arc<AtomicU32>,
     measures: OnceLock<RouteMeasures>,
-}
-
-/// Where the route's own `headers.response` has a `Cache-Control`. A policy's does not count: a policy that makes all sites
-/// cacheable must not publish the protected ones.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct OwnCacheControl {
-    /// In `set` or `add`.
-    pub(crate) is_set: bool,
-    pub(crate) has_default: bool,
-}
-
-impl OwnCacheControl {
-    /// `written` is the route without its policies.
-    pub(super) fn of(written: &RouteDocument) -> OwnCacheControl {
-        let rules = written.settings().headers.iter().map(|headers| &headers.response);
-        let mut edits = rules.flat_map(|rules| rules.set.iter().chain(&rules.add));
-        let defaults = written.get(keys::RESPONSE_HEADER_DEFAULTS);
-        OwnCacheControl {
-            is_set: edits.any(|(name, _)| *name == CACHE_CONTROL),
-            has_default: defaults.iter().any(|(name, _)| *name == CACHE_CONTROL),
-        }
-    }
 }
 
 impl Entry {
@@ -111,8 +86,7 @@ impl Entry {
                 foreign_identity: all.filter(|name| !own.contains(name)).collect(),
                 key: self.key.clone(),
                 lifted,
-                has_private_base: self.route.is_private(),
-                own_cache_control: self.own_cache_control,
+                allows_cdn_cache: self.allows_cdn_cache,
                 counters: self.counters.clone(),
                 open: self.open.clone(),
                 ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
@@ -183,8 +157,7 @@ impl Entry {
             key: None,
             derived: Box::default(),
             lifted: Lifted::new(),
-            has_private_base: false,
-            own_cache_control: OwnCacheControl::default(),
+            allows_cdn_cache: false,
             counters: Arc::default(),
             open: Arc::default(),
             measures: OnceLock::new(),

@@ -1,5 +1,6 @@
 //! The route snapshot: from host, port and scheme to the rules of an origin, and from the request to one of them.
 
+pub(crate) mod admitted_by;
 mod aliases;
 mod catch_all;
 pub(crate) mod choice;

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use http::HeaderName;
 
 use super::Entry;
-use super::entry::OwnCacheControl;
+use super::admitted_by::allows_cdn_cache;
 use super::exceptions::Lifted;
 use super::index::Index;
 use super::policies::NamedPolicies;
@@ -104,7 +104,7 @@ impl Rules {
             if names != rule.entry.foreign_identity {
                 let mut entry = Entry::new(rule.key(), rule.entry.route.clone(), Some(&rule.entry));
                 entry.foreign_identity = names;
-                entry.own_cache_control = rule.entry.own_cache_control;
+                entry.allows_cdn_cache = rule.entry.allows_cdn_cache;
                 let entry = entry.with_derived(rule.entry.derived_routes());
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
@@ -224,7 +224,7 @@ impl Draft<'_> {
             changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
         }
 
-        let own_cache_control = OwnCacheControl::of(&self.route);
+        let allows_cdn_cache = allows_cdn_cache(&self.route);
         let (served, written) = match changed {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
@@ -234,14 +234,14 @@ impl Draft<'_> {
         let entry = match self.previous.map(|rule| &rule.entry) {
             Some(entry)
                 if is_same(entry)
-                    && entry.own_cache_control == own_cache_control
+                    && entry.allows_cdn_cache == allows_cdn_cache
                     && entry.derived_routes() == derived =>
             {
                 entry.clone()
             }
             previous => {
                 let mut entry = Entry::new(self.key, served.into_owned(), previous);
-                entry.own_cache_control = own_cache_control;
+                entry.allows_cdn_cache = allows_cdn_cache;
                 Arc::new(entry.with_derived(derived))
             }
         };

@@ -73,7 +73,8 @@ pub(super) async fn read_proxy_header(
     let why = match tokio::time::timeout(within, proxy_protocol::receive(socket)).await {
         Ok(Ok(None)) => return Some(own),
         Ok(Ok(Some(ends))) => {
-            return Some(Ends { has_tls: ends.has_tls && worker.shared.is_trusted_proxy(own.source.ip()), ..ends });
+            let has_tls = ends.has_tls && worker.shared.is_trusted_proxy(own.source.ip());
+            return Some(Ends { has_tls, is_proxied: true, ..ends });
         }
         Ok(Err(fault)) if fault.kind() == io::ErrorKind::InvalidData => {
             if answers_checks && headerless_check::respond(worker, socket).await {

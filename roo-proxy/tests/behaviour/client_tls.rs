@@ -147,7 +147,7 @@ async fn a_route_may_ask_for_a_certificate() {
 }
 
 #[tokio::test]
-async fn behind_a_trusted_proxy_a_certificate_cannot_be_forged_and_makes_the_response_private() {
+async fn behind_a_trusted_proxy_a_certificate_cannot_be_forged_and_makes_no_response_private() {
     let bench = Bench::with(Config { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..Config::default() });
     let upstream = Upstream::echo("a").await;
     let clients = Authority::new();
@@ -164,7 +164,7 @@ async fn behind_a_trusted_proxy_a_certificate_cannot_be_forged_and_makes_the_res
     for (name, shows) in [("may.test", None), ("may.test", Some(&known)), ("must.test", Some(&known))] {
         let answer = ask(&bench, &client(&bench, TLS13, shows.cloned()), name, forged).await;
         assert_eq!(told(&seen(&answer).unwrap()), shows.map(|_| verified.as_str()), "{name}");
-        assert_eq!(answer.unwrap().0.to_lowercase().contains("cache-control: private"), shows.is_some(), "{name}");
+        assert!(!answer.unwrap().0.to_lowercase().contains("cache-control: private"), "{name}");
     }
 
     let plain =

@@ -1,30 +1,26 @@
-//! A shared cache in front of Roo must not keep a protected response.
+//! The headers that tell a shared cache in front of Roo whether it may keep a response.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use anyhow::Context as _;
 use http::{Method, Response};
 use http_body_util::Full;
 use serde_json::json;
-use tokio::net::{TcpSocket, TcpStream};
-use tokio::process::Command;
+use tokio::net::TcpSocket;
 
 use super::{ANN, FROM_LAN, LAN, LOGIN, behind_a_proxy, get, run};
-use crate::support::Result;
 use crate::support::api::{Answer, exchange, request};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
-use crate::support::ports::free_address;
-use crate::support::process::{Process, find_program};
 use crate::support::upstream::Upstream;
-use crate::support::wait::until;
+use crate::support::{Result, cli};
 
 const PUBLIC: &str = "Public, max-age=60, S-MaxAge=600";
 const PRIVATE: &str = "private, max-age=60";
 
 /// An application that invites every cache, and the number of its requests.
-async fn application() -> Result<(Upstream, Arc<AtomicUsize>)> {
+pub(super) async fn application() -> Result<(Upstream, Arc<AtomicUsize>)> {
     let count = Arc::new(AtomicUsize::new(0));
     let counted = count.clone();
     let upstream = Upstream::serve(move |_| {
@@ -48,10 +44,21 @@ fn assert_cache_control(answer: &Answer, expected: &str, case: &str) {
     assert_eq!(answer.header("surrogate-control") == "no-store, content=\"ESI/1.0\"", expected == PRIVATE, "{case}");
 }
 
-async fn get_from(source: &str, address: std::net::SocketAddr, host: &str) -> Result<Answer> {
+/// Requests a file from the address `source`.
+pub(super) async fn get_from(
+    source: &str,
+    address: SocketAddr,
+    host: &str,
+    headers: &[(&'static str, &str)],
+) -> Result<Answer> {
+    let mut request = request(Method::GET, host, "/files/tax.pdf", "");
+    for (name, value) in headers {
+        request.headers_mut().append(*name, value.parse()?);
+    }
+
     let socket = TcpSocket::new_v4()?;
     socket.bind(format!("{source}:0").parse()?)?;
-    exchange(socket.connect(address).await?, request(Method::GET, host, "/tax.pdf", "")).await
+    exchange(socket.connect(address).await?, request).await
 }
 
 #[tokio::test]
@@ -67,9 +74,15 @@ async fn a_response_is_private_if_a_stranger_would_not_get_it() -> Result<()> {
         (json!({ "auth": { "basic": [ANN] } }), PRIVATE),
         (json!({ "auth": { "forward": { "url": url } } }), PRIVATE),
         (json!({ "match": { "clients": [LAN] }, "auth": "none" }), PRIVATE),
+        (json!({ "maintenance": { "allow_clients": [LAN] } }), PRIVATE),
         (with_headers(json!({ "default": { "cache-control": "max-age=5" } })), PRIVATE),
-        (with_headers(json!({ "set": { "cache-control": "max-age=5" } })), "max-age=5"),
+        (with_headers(json!({ "set": { "cache-control": "max-age=60" } })), PRIVATE),
         (with_headers(json!({ "set": { "cache-control": PRIVATE } })), PRIVATE),
+        (with_headers(json!({ "set": { "cdn-cache-control": "max-age=5", "x-accel-expires": "5" } })), PRIVATE),
+        (with_headers(json!({ "set": { "surrogate-control": "content=\"ESI/1.0\"" } })), PRIVATE),
+        (with_headers(json!({ "set": { "cache-control": "public, max-age=5" } })), "public, max-age=5"),
+        (with_headers(json!({ "default": { "cache-control": "S-MaxAge=5" } })), PUBLIC),
+        (json!({ "auth": { "basic": [ANN] }, "cdn_cache": true }), PUBLIC),
         (json!({ "deny_clients": ["192.0.2.0/24"] }), PUBLIC),
         (json!({}), PUBLIC),
     ] {
@@ -78,56 +91,84 @@ async fn a_response_is_private_if_a_stranger_would_not_get_it() -> Result<()> {
         assert_cache_control(&get(&node, "app.test", "/", &[FROM_LAN, LOGIN]).await?, expected, &route.to_string());
     }
 
+    run(&node, &format!("policy add limit --hosts app.test --except {LAN} --rate-limit 100/s")).await?;
+    assert_cache_control(&get(&node, "app.test", "/", &[FROM_LAN]).await?, PUBLIC, "an exception from a limit");
+
     let except = format!("--except {LAN} --except app.test/logo");
     run(&node, &format!("policy add login --hosts app.test {except} --basic-auth {ANN}")).await?;
     assert_cache_control(&get(&node, "app.test", "/", &[LOGIN]).await?, PRIVATE, "a policy");
     assert_cache_control(&get(&node, "app.test", "/", &[FROM_LAN]).await?, PRIVATE, "an excepted network");
     assert_cache_control(&get(&node, "app.test", "/logo", &[FROM_LAN]).await?, PUBLIC, "an excepted path");
 
-    let cached = json!({ "to": url, "allow_clients": [LAN, "127.0.0.2"], "cache": true });
+    let cached = json!({ "to": url, "allow_clients": [LAN], "cache": true });
     node.route("cached.test:http", &cached.to_string()).await?;
     count.store(0, Ordering::SeqCst);
     for case in ["a miss", "a hit"] {
         assert_cache_control(&get(&node, "cached.test", "/", &[FROM_LAN]).await?, PRIVATE, case);
     }
     assert_eq!(count.load(Ordering::SeqCst), 1);
-    assert_eq!(get_from("127.0.0.2", node.http, "cached.test").await?.header("cache-control"), PUBLIC);
 
-    run(&node, "policy add cacheable --hosts cached.test --response-header Cache-Control:max-age=60").await?;
-    assert_cache_control(&get(&node, "cached.test", "/", &[FROM_LAN]).await?, PRIVATE, "a policy's Cache-Control");
+    let headers = "--response-header Cache-Control:public,max-age=60 --response-header CDN-Cache-Control:max-age=60";
+    run(&node, &format!("policy add cacheable --hosts cached.test {headers}")).await?;
+    assert_cache_control(&get(&node, "cached.test", "/", &[FROM_LAN]).await?, PRIVATE, "a policy's headers");
     Ok(())
 }
 
 #[tokio::test]
-async fn nginx_keeps_a_public_file_but_no_protected_file() -> Result<()> {
+async fn without_a_proxy_in_front_only_a_login_changes_the_headers() -> Result<()> {
     let context = Context::new();
     let node = behind_a_proxy(Start::new(&context, "node")).await?;
-    let (upstream, count) = application().await?;
-    run(&node, &format!("route add http://open.test {}", upstream.url())).await?;
-    run(&node, &format!("route add http://app.test {} --allow-client 127.0.0.2", upstream.url())).await?;
+    let (upstream, _) = application().await?;
+    let url = upstream.url();
+    run(&node, &format!("route add http://lan.test {url} --allow-client 127.0.0.0/24")).await?;
+    run(&node, &format!("route add http://login.test {url} --basic-auth {ANN}")).await?;
 
-    let cdn = free_address()?;
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path tmp;"));
-    let config = format!(
-        "daemon off; master_process off; pid nginx.pid; events {{}}
-        http {{
-            access_log off; {} proxy_cache_path cache keys_zone=all:1m; proxy_cache all; proxy_cache_key $host$uri;
-            proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr;
-            server {{ listen {cdn}; location / {{ proxy_pass http://{}; }} }}
-        }}",
-        temporary.concat(),
-        node.http
+    assert_cache_control(&get_from("127.0.0.2", node.http, "lan.test", &[]).await?, PUBLIC, "a visitor");
+    assert_cache_control(
+        &get_from("127.0.0.2", node.http, "lan.test", &[FROM_LAN]).await?,
+        PUBLIC,
+        "an unlisted cache",
     );
-    std::fs::write(context.path("nginx.conf"), config)?;
-    let mut command = Command::new(find_program("nginx").context("nginx is needed: apt-get install nginx-light")?);
-    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(context.dir());
-    let nginx = Process::spawn(command, &context.path("nginx.log"))?;
-    until("nginx listens", async || Ok(TcpStream::connect(cdn).await?)).await.with_context(|| nginx.output())?;
+    assert_cache_control(&get(&node, "lan.test", "/", &[]).await?, PUBLIC, "a proxy that names no visitor");
+    assert_cache_control(&get_from("127.0.0.2", node.http, "login.test", &[LOGIN]).await?, PRIVATE, "a login");
+    Ok(())
+}
 
-    for (host, for_stranger) in [("open.test", 200), ("app.test", 403)] {
-        assert_eq!(get_from("127.0.0.2", cdn, host).await?.status, 200);
-        assert_eq!(get_from("127.0.0.3", cdn, host).await?.status, for_stranger, "{host}");
-    }
-    assert_eq!(count.load(Ordering::SeqCst), 2);
+#[tokio::test]
+async fn the_headers_of_protected_files_cannot_make_them_public() -> Result<()> {
+    let context = Context::new();
+    let root = context.path("www");
+    std::fs::create_dir(&root)?;
+    std::fs::write(root.join("index.html"), "tax return")?;
+    let root = root.display().to_string();
+    let node = behind_a_proxy(Start::new(&context, "node").args(["--file-roots", &root])).await?;
+
+    let headers =
+        json!({ "cache-control": PUBLIC, "x-accel-expires": "600", "surrogate-control": "content=\"ESI/1.0\"" });
+    let route = json!({ "to": format!("file:{root}"), "auth": { "basic": [ANN] }, "files": { "headers": headers } });
+    node.route("app.test:http", &route.to_string()).await?;
+    assert_cache_control(&get(&node, "app.test", "/", &[LOGIN]).await?, PRIVATE, "files.headers");
+    Ok(())
+}
+
+#[tokio::test]
+async fn cdn_cache_needs_a_confirmation_and_explain_gives_the_reason() -> Result<()> {
+    let context = Context::new();
+    let node = behind_a_proxy(Start::new(&context, "node")).await?;
+    let explain = async || run(&node, "route explain http://app.test/").await;
+
+    run(&node, &format!("route add http://app.test http://127.0.0.1:9 --allow-client {LAN}")).await?;
+    let by_address = "is private if a proxy passes the visitor's address on: the rule has allow_clients";
+    assert!(explain().await?.contains(by_address));
+    run(&node, &format!("route set http://app.test --basic-auth {ANN}")).await?;
+    assert!(explain().await?.contains("is private: the request needs a login"));
+
+    let refused = cli::roo(Some(&node), &["route", "set", "http://app.test", "--cdn-cache"]).await?;
+    assert!(!refused.status.success() && cli::text(&refused).contains("(cdn_cache)"), "{}", cli::text(&refused));
+    run(&node, "route set http://app.test --cdn-cache --yes").await?;
+    assert!(explain().await?.contains("is not private: the route has cdn_cache"));
+
+    let policy = node.api.call(Method::PUT, "/roo/v1/policies/cdn", r#"{"cdn_cache": true}"#).await?;
+    assert!(policy.text().contains("a field of routes only"), "{policy:?}");
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod caches;
 mod copies;
+mod real_caches;
 mod writes;
 
 use http::Method;

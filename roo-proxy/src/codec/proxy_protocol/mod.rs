@@ -42,11 +42,13 @@ pub(crate) struct Ends {
     pub(crate) destination: SocketAddr,
     /// Whether a load balancer reports that it has terminated the client's TLS.
     pub(crate) has_tls: bool,
+    /// Whether a proxy in front has passed the addresses on, by the PROXY protocol.
+    pub(crate) is_proxied: bool,
 }
 
 impl Ends {
     pub(crate) fn new(source: SocketAddr, destination: SocketAddr) -> Ends {
-        Ends { source: canonical(source), destination: canonical(destination), has_tls: false }
+        Ends { source: canonical(source), destination: canonical(destination), has_tls: false, is_proxied: false }
     }
 }
 

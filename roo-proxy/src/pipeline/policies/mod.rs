@@ -130,7 +130,7 @@ pub(super) fn of<'a>(entry: &'a Entry, config: &Config) -> Option<&'a Chain> {
         let own = POLICIES.iter().filter_map(|compile| compile(entry));
         // The cache comes after every guard, those of the node included.
         let last = cache::compile(entry).into_iter().chain(in_flight::compile_after_cache(entry));
-        let last = last.chain(private_response::compile(entry, config));
+        let last = last.chain(private_response::compile(entry));
         let chain: Chain = own.chain(node_wide::compile(entry, config)).chain(last).collect();
         if chain.is_empty() { None } else { Some(Box::new(chain)) }
     });

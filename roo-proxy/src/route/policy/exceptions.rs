@@ -14,6 +14,8 @@ pub(crate) struct Exceptions {
     pub(crate) items: Vec<Exception>,
     /// Whether the policy refuses any request. Otherwise it has nothing that an excepted path could expose.
     pub(crate) is_guard: bool,
+    /// See [`NamedPolicy::refuses_strangers`].
+    pub(crate) refuses_strangers: bool,
 }
 
 impl NamedPolicy {
@@ -21,7 +23,12 @@ impl NamedPolicy {
     pub(crate) fn exceptions(&self, name: &PolicyName, rule: &RuleKey) -> Option<Exceptions> {
         let items = self.hosts().filter(|_| rule.transport.is_none())?.exceptions().iter();
         let items: Vec<_> = items.filter(|item| item.is_for(rule)).cloned().collect();
-        (!items.is_empty()).then(|| Exceptions { policy: name.clone(), items, is_guard: self.is_guard() })
+        (!items.is_empty()).then(|| Exceptions {
+            policy: name.clone(),
+            items,
+            is_guard: self.is_guard(),
+            refuses_strangers: self.refuses_strangers(),
+        })
     }
 }
 

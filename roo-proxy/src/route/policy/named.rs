@@ -124,6 +124,13 @@ impl NamedPolicy {
             || fields::root().children().any(|it| (it.is_limit() || it.path() == "respond") && is_set(it))
     }
 
+    /// Whether a visitor without a login and without a listed address never reaches the upstream. Limits, deny lists and
+    /// countries do not count.
+    pub(crate) fn refuses_strangers(&self) -> bool {
+        let is_set = |name: &&str| !matches!(self.tree()[*name], Parsed::Unset | Parsed::Off);
+        self.has_login() || ["allow_clients", "allow_lists", "maintenance", "respond"].iter().any(is_set)
+    }
+
     /// Whether it has any field besides `hosts` and `except`.
     pub fn has_settings(&self) -> bool {
         self.tree().members().next().is_some()

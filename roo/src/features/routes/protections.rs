@@ -17,6 +17,7 @@ const OPTIONAL: &str = "client_tls.optional";
 const MIN_VERSION: &str = "client_tls.min_version";
 const CLIENT_CERTIFICATE: &str = "tls.client_certificate";
 const INSECURE: &str = "tls.insecure";
+const CDN_CACHE: &str = "cdn_cache";
 const OIDC: &str = "auth.oidc";
 const OIDC_ALLOW: &str = "auth.oidc.allow";
 const OIDC_CLAIMS: &str = "auth.oidc.allow.claims";
@@ -175,7 +176,7 @@ impl Protections<'_> {
     fn dropped_in(&self, next: &Self) -> Vec<(&'static str, String)> {
         let loses = |name: &str| self.has(name) && !next.has(name);
         let verifies_upstreams = self.0["to"].to_string().contains("https://") && !self.has(INSECURE);
-        let of_tls = [
+        let switched = [
             (loses(CLIENT_CA), CLIENT_CA, "client authentication (mTLS, client_tls.ca)"),
             (
                 self.requires_client_certificate() && next.has(CLIENT_CA) && next.has(OPTIONAL),
@@ -189,9 +190,14 @@ impl Protections<'_> {
                 INSECURE,
                 "verification of upstream certificates (tls.insecure)",
             ),
+            (
+                !self.has(CDN_CACHE) && next.has(CDN_CACHE),
+                CDN_CACHE,
+                "the protection against caches in front of Roo (cdn_cache)",
+            ),
         ];
-        let of_tls = of_tls.into_iter().filter(|(is_lost, ..)| *is_lost);
-        let mut lost: Vec<_> = of_tls.map(|(_, field, what)| (field, what.to_owned())).collect();
+        let switched = switched.into_iter().filter(|(is_lost, ..)| *is_lost);
+        let mut lost: Vec<_> = switched.map(|(_, field, what)| (field, what.to_owned())).collect();
 
         // An optional check of a method that stays, such as a token's issuer.
         let is_optional_check = |field: &&Field| {

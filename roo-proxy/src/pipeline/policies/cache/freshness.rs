@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use super::Settings;
 use super::request::{Audience, is_per_client};
 use crate::codec::items;
+use crate::message::cache_control::split_outside_quotes;
 use crate::message::cache_status::CacheStatus;
 use crate::worker::cache::Freshness;
 
@@ -108,17 +109,6 @@ impl CacheControl {
         let targeted = targeted.filter(|directives| !directives.is_malformed);
         Ok(CacheControl { general, targeted, own })
     }
-}
-
-pub(in crate::pipeline) fn split_outside_quotes(value: &[u8]) -> impl Iterator<Item = &[u8]> {
-    // Unbalanced quotes must not hide a `private`.
-    let has_pairs = value.iter().filter(|byte| **byte == b'"').count().is_multiple_of(2);
-    let mut is_quoted = false;
-    let parts = value.split(move |byte| {
-        is_quoted ^= has_pairs && *byte == b'"';
-        !is_quoted && b",;".contains(byte)
-    });
-    parts.map(<[u8]>::trim_ascii).filter(|part| !part.is_empty())
 }
 
 fn seconds(digits: &[u8]) -> Option<Duration> {

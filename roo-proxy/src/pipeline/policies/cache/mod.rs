@@ -36,7 +36,6 @@ use tokio::time::Instant;
 
 pub(in crate::pipeline) use self::codings::reuse_coding;
 pub(in crate::pipeline) use self::fetch::{Fetched, fetch};
-pub(super) use self::freshness::split_outside_quotes;
 use self::miss::Miss;
 use self::settings::Settings;
 use super::{Decision, Policy};
