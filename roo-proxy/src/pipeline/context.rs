@@ -16,6 +16,7 @@ use crate::message::local_reply::{self, Form};
 use crate::message::request_id::RequestId;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
+use crate::router::client_counts::ClientPermit;
 use crate::router::target::Target;
 use crate::worker::client::Client;
 use crate::worker::login::Login;
@@ -37,6 +38,8 @@ pub(super) struct RequestContext<'a> {
     pub(super) login: Option<Rc<Login>>,
     pub(super) edits: RequestEdits,
     pub(super) state: Vec<Rc<dyn Any>>,
+    /// Not in `state`, because the cache's fetch keeps that after the client has left.
+    pub(super) client_permit: Option<ClientPermit>,
     /// Set by a policy at the end of a wait: the request leaves this route and starts again with this result of routing.
     pub(super) rerouted: Option<Result<RouteAction, Failure>>,
     /// Set by a policy that replies with a large body. The [`LocalReply`] then has an empty one.

@@ -78,6 +78,7 @@ impl<'a> PolicyRun<'a> {
                 login: None,
                 edits: RequestEdits::default(),
                 state: Vec::new(),
+                client_permit: None,
                 rerouted: None,
                 streamed_body: None,
                 cache: None,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
+use super::client_counts::ClientCounts;
 use super::exceptions::{Derived, Lifted};
 use super::identity::identity_headers;
 use super::metrics::RouteMeasures;
@@ -51,6 +52,8 @@ pub(crate) struct Entry {
     pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
     /// What `max_connections` or `max_in_flight` counts. It outlives an edit, as connections and requests do.
     pub(crate) open: Arc<AtomicU32>,
+    /// The same for `max_in_flight_per_client`.
+    pub(crate) open_by_client: Arc<ClientCounts>,
     measures: OnceLock<RouteMeasures>,
 }
 
@@ -61,6 +64,7 @@ impl Entry {
         if let Some(previous) = previous {
             entry.upstreams_mut().inherit(&previous.upstreams);
             entry.open = previous.open.clone();
+            entry.open_by_client = previous.open_by_client.clone();
         }
         entry
     }
@@ -89,6 +93,7 @@ impl Entry {
                 allows_cdn_cache: self.allows_cdn_cache,
                 counters: self.counters.clone(),
                 open: self.open.clone(),
+                open_by_client: self.open_by_client.clone(),
                 ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
             })
         };
@@ -160,6 +165,7 @@ impl Entry {
             allows_cdn_cache: false,
             counters: Arc::default(),
             open: Arc::default(),
+            open_by_client: Arc::default(),
             measures: OnceLock::new(),
         }
     }

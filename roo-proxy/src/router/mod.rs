@@ -4,6 +4,7 @@ pub(crate) mod admitted_by;
 mod aliases;
 mod catch_all;
 pub(crate) mod choice;
+pub(crate) mod client_counts;
 mod client_findings;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;

@@ -13,6 +13,7 @@ mod busy_worker;
 mod catch_all;
 mod client;
 mod client_certificates;
+mod client_limit;
 mod client_tls;
 mod connection_auth;
 mod cost_limits;

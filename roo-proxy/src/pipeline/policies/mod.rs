@@ -17,6 +17,7 @@ mod files;
 mod header_values;
 mod headers;
 mod in_flight;
+mod in_flight_per_client;
 mod location;
 mod maintenance;
 mod node_wide;
@@ -55,6 +56,8 @@ const POLICIES: &[Compile] = &[
     cors::compile,
     files::compile_trial,
     rate_limit::compile_by_address,
+    // Before every policy that waits, so that one client cannot fill a queue.
+    in_flight_per_client::compile,
     maintenance::compile,
     redirect::compile,
     body_limit::compile,
