@@ -119,6 +119,7 @@ services:
 
       # All other settings are passed through if set. See docs/reference/configuration.md.
       ROO_ACCESS_LOG_FORMAT:
+      ROO_ACCESS_LOG_MASK:
       ROO_ACCESS_LOG_ONLY:
       ROO_ACME_CA_FILE:
       ROO_ACME_CHALLENGE:

@@ -99,6 +99,7 @@ pub use route::{fields, files};
 pub use router::choice::shares_requests;
 pub use router::{CATCH_ALL_CERTIFICATE, PolicyFinding, RouteTable, RuleFinding, RuleWarning};
 pub use server::thread::StartError;
+pub use telemetry::address_mask::AddressMask;
 pub use telemetry::event::{Event, Events};
 pub use telemetry::live::{RequestFilter, RequestSample, RequestView, SampledRequest, TailBatch};
 pub use telemetry::spans::{Sampler, Span, Spans};

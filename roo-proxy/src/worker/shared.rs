@@ -37,6 +37,7 @@ use crate::router::dispatch::Dispatch;
 use crate::router::listener::Listener;
 use crate::router::{NamedPorts, RouteTable};
 use crate::telemetry::access_log::Writer;
+use crate::telemetry::address_mask::AddressMask;
 use crate::telemetry::event::EventSender;
 use crate::telemetry::spans::Queue;
 use crate::tls::{Common, TemporaryCertificate, Tickets, TlsAnswers};
@@ -102,6 +103,8 @@ pub(crate) struct Shared {
     /// For `Config::daily_limit`.
     pub(crate) daily_limiter: Option<Limiter>,
     pub(crate) access: Option<Writer>,
+    /// Set if the access log and spans get shortened addresses.
+    pub(crate) address_mask: OnceLock<AddressMask>,
     /// Set if spans are exported.
     pub(crate) spans: Arc<OnceLock<Queue>>,
     /// To each worker, for those who want to know what it does.
@@ -173,6 +176,7 @@ impl Shared {
             sites: ArcSwap::default(),
             file_roots: ArcSwap::default(),
             is_private_file: OnceLock::new(),
+            address_mask: OnceLock::new(),
             scaled: ScaledServices::default(),
             tls: Common {
                 certificates: Arc::default(),

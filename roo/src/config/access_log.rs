@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use roo_proxy::{AccessFormat, AccessLog, AccessOnly, AccessTo, TraceContext};
+use roo_proxy::{AccessFormat, AccessLog, AccessOnly, AccessTo, AddressMask, TraceContext};
 
 use super::Reader;
 use crate::input::{boolean, quote};
@@ -41,6 +41,19 @@ fn only(text: &str) -> Result<AccessOnly, String> {
         (_, Some(share)) => Ok(AccessOnly::Sample(share)),
         _ => Err(format!("invalid value {}: expected all, errors, or a percentage from 0% to 100%", quote(text))),
     }
+}
+
+/// Reads the prefix lengths for IPv4 and IPv6, such as `24,48` or `/24, /48`.
+pub(super) fn mask(text: &str) -> Result<Option<AddressMask>, String> {
+    // `0` is no spelling of `off` here: who writes it wants to keep no bits.
+    if text.trim() != "0" && boolean(text) == Ok(false) {
+        return Ok(None);
+    }
+
+    let bits = |length: &str| length.trim().trim_start_matches('/').parse().ok();
+    let mask = text.split_once(',').and_then(|(ipv4, ipv6)| AddressMask::new(bits(ipv4)?, bits(ipv6)?));
+    let expected = "the prefix lengths for IPv4 (0 to 32) and IPv6 (0 to 128), such as 24,48, or off";
+    mask.map(Some).ok_or_else(|| format!("invalid mask {}: expected {expected}", quote(text)))
 }
 
 /// Reads what becomes of trace context.

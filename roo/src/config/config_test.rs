@@ -158,6 +158,7 @@ fn each_wrong_value_is_refused() {
         ("token", "short"),
         ("access-log", "on"),
         ("access-log-format", "xml"),
+        ("access-log-mask", "24"),
         ("access-log-only", "101%"),
         ("access-log-only", "5"),
         ("trace", "some"),

@@ -162,6 +162,7 @@ pub(crate) struct Config {
     pub(crate) audit: Audit,
     /// The log of requests, if there is to be one.
     pub(crate) access_log: Option<AccessLog>,
+    pub(crate) access_log_mask: Option<roo_proxy::AddressMask>,
     pub(crate) trace: TraceContext,
     /// Where spans are exported, if they are.
     pub(crate) otlp: Option<OtlpConfig>,
@@ -305,6 +306,7 @@ impl Config {
             token: reader.read("token", token),
             audit: reader.value("audit", audit),
             access_log: access_log::read(reader),
+            access_log_mask: reader.value("access-log-mask", access_log::mask),
             trace,
             otlp,
             notify: notify::read(reader),

@@ -438,6 +438,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .output().default("off").see("access-log.md"),
     LOGGING.setting("access-log-format", "FORMAT", "Access log format: `json`, or `clf` for the combined log format")
         .default("json"),
+    LOGGING.setting("access-log-mask", "BITS", "Shorten clients' addresses in the access log and in spans to these IPv4 and IPv6 prefixes, such as 24,48")
+        .list().default("off").see("access-log.md#masked-addresses"),
     LOGGING.setting("access-log-only", "WHICH", "Requests to log: `all`, `errors`, or a sample such as 1% plus all errors")
         .default("all"),
     LOGGING.setting("audit", "WHERE", "Audit log of API writes: `log`, `off`, or a file path")

@@ -181,6 +181,7 @@ impl Drop for Record {
         let (Some(journal), Some(note)) = (&self.worker.journal, self.note.take()) else { return };
         let summary = Summary {
             peer: &Peer::new(0, self.ends, false, Scheme::Http),
+            mask: self.worker.shared.address_mask.get(),
             tls: None,
             route: Some(&self.entry.origin),
             status: match self.error.get() {

@@ -1,5 +1,6 @@
 //! What is known of one request, from its head to its end.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use crate::message::cache_status::CacheStatus;
 use crate::message::peer::Peer;
 use crate::message::trace::Trace;
 use crate::router::metrics::WaitReason;
+use crate::telemetry::address_mask::AddressMask;
 use crate::tls::ClientTls;
 use crate::upstream::address::Address;
 
@@ -131,6 +133,7 @@ impl End {
 /// What is known of an exchange when it has ended.
 pub(crate) struct Summary<'a> {
     pub(crate) peer: &'a Peer,
+    pub(crate) mask: Option<&'a AddressMask>,
     pub(crate) tls: Option<&'a ClientTls>,
     pub(crate) route: Option<&'a Arc<str>>,
     pub(crate) status: u16,
@@ -146,6 +149,19 @@ pub(crate) struct Summary<'a> {
 }
 
 impl Summary<'_> {
+    /// The address of the connection's other end, as a line has it.
+    pub(super) fn peer_text(&self) -> Cow<'_, str> {
+        match self.mask {
+            Some(_) => self.address_text(self.peer.ends.source.ip()).into(),
+            None => Cow::Borrowed(&self.peer.address),
+        }
+    }
+
+    /// An address as a line has it.
+    pub(super) fn address_text(&self, address: IpAddr) -> String {
+        self.mask.map_or(address, |mask| mask.apply(address)).to_string()
+    }
+
     /// Whether somebody may have to look.
     pub(super) fn is_error(&self) -> bool {
         self.status >= 400 || self.end != End::Whole

@@ -23,6 +23,7 @@ pub(super) fn start(
     let access_log =
         config.access_log.clone().map(|log| AccessLog { node: store.status().node_id.to_string().into(), ..log });
     let machine = config.machine;
+    let address_mask = config.access_log_mask;
     let config = roo_proxy::Config {
         access_log,
         trace_context: config.trace,
@@ -44,6 +45,9 @@ pub(super) fn start(
 
     let (proxy, events) = Proxy::start_on(machine, listeners, config)
         .map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    if let Some(mask) = address_mask {
+        proxy.control().mask_addresses(mask);
+    }
     essential::spawn(liveness::watch(proxy.control()));
     Ok((proxy, events))
 }

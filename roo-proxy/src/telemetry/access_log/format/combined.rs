@@ -46,8 +46,8 @@ pub(super) fn version(request: &Request<'_>) -> &'static str {
 pub(crate) fn line(out: &mut Vec<u8>, note: &Note, summary: &Summary<'_>, clock: &Clock) {
     let (request, behind) = note.asked.split_at(note.split);
     match note.behind {
-        Some(client) => out.extend_from_slice(client.to_string().as_bytes()),
-        None => out.extend_from_slice(summary.peer.address.as_bytes()),
+        Some(client) => out.extend_from_slice(summary.address_text(client).as_bytes()),
+        None => out.extend_from_slice(summary.peer_text().as_bytes()),
     }
     out.extend_from_slice(b" - ");
     // fail2ban tells a wrong password from the first challenge by the name. Apache also writes `""` for an empty one.

@@ -63,10 +63,10 @@ pub(crate) fn line(out: &mut Vec<u8>, note: &Note, summary: &Summary<'_>, clock:
         key(out, "node");
         quoted(out, node.as_bytes(), FORMAT);
     }
-    let peer = &summary.peer.address;
+    let peer = &summary.peer_text();
     match note.behind {
         Some(client) => {
-            known(out, "client", &client.to_string());
+            known(out, "client", &summary.address_text(client));
             known(out, "proxy", peer);
         }
         None => known(out, "client", peer),
