@@ -45,7 +45,7 @@ install -m 644 "$here/misc/tarball.md" "$work/$name/README.md"
 install -m 644 "$here/misc/deb/roo.service" "$work/$name/roo.service"
 cat "$here/misc/deb/default" - >"$work/$name/roo.default" <<END
 
-# Port 6300 stays on loopback until you set ROO_PEERS or ROO_DNS.
+# Port 6300 stays on loopback until you set ROO_SECRET_FILE, ROO_PEERS or ROO_DNS.
 ROO_RAFT_NEEDS_PEERS=true
 END
 # The symbol table stays: profiles need function names.
