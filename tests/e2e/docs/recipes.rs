@@ -374,7 +374,8 @@ impl Client<'_> {
 
         UdpSocket::bind("127.0.0.1:0").await?.send_to(b"ping", listener).await?;
         let mut datagram = [0; 16];
-        let length = tokio::time::timeout(Duration::from_secs(1), self.stand_ins.game.recv(&mut datagram)).await??;
+        let length =
+            tokio::time::timeout(crate::support::wait::PATIENCE, self.stand_ins.game.recv(&mut datagram)).await??;
         ensure!(&datagram[..length] == b"ping", "the game server got {:?}", &datagram[..length]);
         Ok(())
     }
