@@ -16,7 +16,7 @@ COPY . .
 RUN if command -v apt-get >/dev/null; then \
       apt-get update && apt-get install --yes --no-install-recommends libc6 libgcc-s1 ca-certificates; \
     fi
-RUN ROO_COMMIT="$REVISION" RUSTC_WRAPPER=/src/misc/rustc-wrapper.sh cargo build --locked --profile "$PROFILE" -p roo \
+RUN ROO_COMMIT="$REVISION" RUSTC_WRAPPER=/src/misc/build/rustc-wrapper.sh cargo build --locked --profile "$PROFILE" -p roo \
  && bash misc/rootfs.sh "target/$PROFILE/roo" /rootfs \
  && rm -rf target
 

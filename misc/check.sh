@@ -3,18 +3,17 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# shellcheck source=misc/needs.sh
-. misc/needs.sh
+# shellcheck source=misc/testing/needs.sh
+. misc/testing/needs.sh
 
 count=0
-for script in misc/*.sh .ci/run; do
+for script in misc/*.sh misc/*/*.sh .ci/run; do
   bash -n "$script"
   count=$((count + 1))
 done
 
 if ! may_skip || available "the shell scripts' linter" shellcheck; then
-  shellcheck --external-sources misc/{apt,arm64,build-cost,check-tag,deb,dist,fuzz,image,install-apps,isolate,needs,parts,preflight,rootfs,rustc-wrapper,soak,strip,test,verify}.sh \
-    misc/{check-dist,copy-manual,host-mounts,publish,website}.sh \
+  shellcheck --external-sources misc/{dist,image,isolate,parts,rootfs,soak,test}.sh misc/*/*.sh \
     misc/deb/{postinst,prerm} tests/e2e/{installer,package}/*.sh tests/{podman,release,shipped}/*.sh
   count=$((count + 1))
 fi
@@ -23,9 +22,9 @@ if ! may_skip || available "the Python linter and type check" python; then
   "$tools/python/bin/ruff" check --no-cache --quiet tests
   "$tools/python/bin/ruff" format --no-cache --quiet --check tests
   "$tools/python/bin/python" -B -m doctest tests/bench/network/verdict.py
-  "$tools/python/bin/ruff" check --no-cache --quiet --config tests/ruff.toml misc/*.py
-  "$tools/python/bin/ruff" format --no-cache --quiet --check --config tests/ruff.toml misc/*.py
-  "$tools/python/bin/python" -m mypy --strict --cache-dir=/dev/null misc/*.py
+  "$tools/python/bin/ruff" check --no-cache --quiet --config tests/ruff.toml misc/*/*.py
+  "$tools/python/bin/ruff" format --no-cache --quiet --check --config tests/ruff.toml misc/*/*.py
+  "$tools/python/bin/python" -m mypy --strict --cache-dir=/dev/null misc/*/*.py
   count=$((count + 6))
 fi
 

@@ -27,7 +27,7 @@ image=$repository:${image##*:}
 
 # These two check the binary and the tools that the rest needs.
 "$here/misc/image.sh" "$binary" "$image" >&2
-package=$("$here/misc/deb.sh" "$binary" "$files")
+package=$("$here/misc/release/deb.sh" "$binary" "$files")
 
 version=$(dpkg-deb --field "$package" Version | sed 's/+git.*//')
 name=roo-$version-linux-$(dpkg-deb --field "$package" Architecture)
@@ -39,9 +39,9 @@ for file in roo-docker-compose.yml misc/compose.yaml; do
     -e "s|^ *ROO_API_LOCKED:\$|& \"\${ROO_API_LOCKED:-true}\"|" "$here/$file" >"$files/${file##*/}"
 done
 
-"$here/misc/copy-manual.sh" "$work/$name"
-cp "$here"/misc/{THIRD-PARTY-NOTICES,image.sh,preflight.sh,rootfs.sh,strip.sh} "$work/$name/misc"
-install -m 644 "$here/misc/tarball.md" "$work/$name/README.md"
+"$here/misc/release/copy-manual.sh" "$work/$name"
+(cd "$here" && cp --parents misc/{THIRD-PARTY-NOTICES,image.sh,rootfs.sh} misc/build/{preflight,strip}.sh "$work/$name")
+install -m 644 "$here/misc/release/tarball.md" "$work/$name/README.md"
 install -m 644 "$here/misc/deb/roo.service" "$work/$name/roo.service"
 cat "$here/misc/deb/default" - >"$work/$name/roo.default" <<END
 
@@ -49,7 +49,7 @@ cat "$here/misc/deb/default" - >"$work/$name/roo.default" <<END
 ROO_RAFT_NEEDS_PEERS=true
 END
 # The symbol table stays: profiles need function names.
-"$here/misc/strip.sh" "$binary" "$work/$name/roo"
+"$here/misc/build/strip.sh" "$binary" "$work/$name/roo"
 chmod 755 "$work/$name/roo"
 tar --create --directory "$work" --sort=name --owner=0 --group=0 "$name" | "${gzip[@]}" >"$files/$name.tar.gz"
 

@@ -12,7 +12,7 @@ die() { echo "image: $*" >&2; exit 1; }
 binary=$1 tag=$2
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-"$here/misc/preflight.sh" image
+"$here/misc/build/preflight.sh" image
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -4,13 +4,13 @@
 # Debian packages are installed when run as root; otherwise it prints the command, installs the rest and exits with 1.
 set -euo pipefail
 task=${1:-}
-apt=$(realpath "$(dirname "$0")/apt.sh")
+apt=$(realpath "$(dirname "$0")/testing/apt.sh")
 requirements=$(dirname "$0")/../tests/requirements.txt
 
 [[ $task =~ ^(core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release)$ ]] || { echo "usage: misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release" >&2; exit 2; }
 
-# shellcheck source=misc/needs.sh
-. "$(dirname "$0")/needs.sh"
+# shellcheck source=misc/testing/needs.sh
+. "$(dirname "$0")/testing/needs.sh"
 
 # Only root can run the tests that take it.
 needs_of_root() {

@@ -33,7 +33,7 @@ if ! reason=$("${enter[@]}" sh -c "$loopback_up" 2>&1); then
 fi
 # Roo recognises a container by these mounts. Only root can replace them.
 if [ "$(id -u)" = 0 ] && grep -qE '[0-9a-f]{64}/[^ ]+ /etc/' /proc/self/mountinfo; then
-  enter+=(--mount "$(dirname "$0")/host-mounts.sh")
+  enter+=(--mount "$(dirname "$0")/testing/host-mounts.sh")
 fi
 export ROO_TEST_NETWORK=isolated
 exec "${enter[@]}" sh -c "$loopback_up"' && exec "$@"' sh "${drop[@]}" "$@"

@@ -5,8 +5,8 @@
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
 
-# shellcheck source=misc/needs.sh
-. "$(dirname "${BASH_SOURCE[0]}")/needs.sh"
+# shellcheck source=misc/testing/needs.sh
+. "$(dirname "${BASH_SOURCE[0]}")/testing/needs.sh"
 
 # check_parts KNOWN NAME...: exits if a name is not among the known ones.
 check_parts() {

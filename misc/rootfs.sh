@@ -104,7 +104,7 @@ chmod 1777 "$root"/{data,backups,tmp}
 add_ca_roots
 add_nss_modules
 add_libraries_of "$binary"
-"$here/misc/strip.sh" "$binary" "$root/usr/bin/roo"
+"$here/misc/build/strip.sh" "$binary" "$root/usr/bin/roo"
 chmod 755 "$root/usr/bin/roo"
 install -D -m 644 -t "$root/usr/share/doc/roo" "$here"/LICENSE-* "$here/misc/THIRD-PARTY-NOTICES"
 printf 'root:x:0:0:root:/data:/usr/bin/roo\nnobody:x:65534:65534:nobody:/:/usr/bin/roo\n' >"$root/etc/passwd"

@@ -38,7 +38,7 @@ small() {
 # The Compose tutorial on Debian's Podman.
 podman_tutorial() {
   if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null && ! hash podman busybox 2>/dev/null; then
-    misc/apt.sh podman netavark aardvark-dns busybox-static || return
+    misc/testing/apt.sh podman netavark aardvark-dns busybox-static || return
   fi
   tests/podman/run.sh "${ROO_BIN:-target/release/roo}" && echo "1 passed, 0 failed"
 }
@@ -97,7 +97,7 @@ shipped() {
 build() {
   local dir=$PWD/target/cold
   rm -rf "$dir"
-  CARGO_TARGET_DIR=$dir CARGO_BUILD_JOBS=2 misc/build-cost.sh 3000 make build BIN="$dir/release/roo" || return
+  CARGO_TARGET_DIR=$dir CARGO_BUILD_JOBS=2 misc/build/build-cost.sh 3000 make build BIN="$dir/release/roo" || return
   misc/install.sh bench && ROO_BIN=$dir/release/roo cargo_test --bench peers -- instructions && rm -rf "$dir"
 }
 
@@ -108,7 +108,7 @@ arm64() {
     echo "this part cross-builds on x86-64"
     return 77
   fi
-  binary=$(misc/arm64.sh quick) || return
+  binary=$(misc/build/arm64.sh quick) || return
   ROO_ARM64_BIN=$binary cargo_test --test e2e -- --ignored arm64::
 }
 
@@ -125,7 +125,7 @@ run() {
   case $1 in
     build) build ;;
     units) cargo_test --lib --bins --test behaviour --test issuing --test cluster ;;
-    apps) misc/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
+    apps) misc/testing/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
     issuers) cargo_test --test e2e -- issuers issuance::first_mistakes:: --include-ignored --nocapture ;;
     years) cargo_test --test e2e -- --ignored --nocapture clocks::years:: ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;

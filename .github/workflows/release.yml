@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
-      - run: misc/check-tag.sh "$GITHUB_REF_NAME"
+      - run: misc/release/check-tag.sh "$GITHUB_REF_NAME"
         if: github.ref_type == 'tag'
 
   test:
@@ -40,7 +40,7 @@ jobs:
         env:
           IMAGE: ghcr.io/${{ github.repository }}
           DEBEMAIL: ${{ vars.MAINTAINER_EMAIL }}
-      - run: misc/check-dist.sh target/dist
+      - run: misc/release/check-dist.sh target/dist
       - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.runner }}
@@ -66,7 +66,7 @@ jobs:
           name: ubuntu-24.04-arm
           path: target/dist
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-      - run: misc/publish.sh target/dist
+      - run: misc/release/publish.sh target/dist
     env:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}

@@ -102,7 +102,7 @@ async fn each_file_of_a_release_has_the_binary_and_a_checksum() -> Result<()> {
 #[tokio::test]
 async fn a_tag_must_equal_the_version() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let script = root.join("misc/check-tag.sh");
+    let script = root.join("misc/release/check-tag.sh");
     let printed = succeed(Command::new(roo_bin()).arg("version")).await?;
     let version = printed.split_whitespace().nth(1).context("no version")?;
 
@@ -119,7 +119,7 @@ async fn a_binary_that_does_not_serve_fails_the_check_of_a_release() -> Result<(
     let context = Context::new();
     let script =
         r#"install -D /bin/true roo-1/roo && tar -czf roo-1.tar.gz roo-1 && touch roo-1.image.tar.gz && "$0" ."#;
-    let check = concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/check-dist.sh");
+    let check = concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/release/check-dist.sh");
 
     let output = Command::new("sh").args(["-c", script, check]).current_dir(context.dir()).output().await?;
     ensure!(!output.status.success() && text(&output).contains("tarball does not serve HTTPS"), "{}", text(&output));

@@ -28,7 +28,7 @@ const BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
 async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()> {
     let context = Context::new();
     let root = context.path("root");
-    let mut build = script("deb.sh");
+    let mut build = script("release/deb.sh");
     build.arg(roo_bin()).arg(context.dir()).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     let package = succeed(&mut build).await?;
     succeed(Command::new("dpkg-deb").args(["--extract", package.trim()]).arg(&root)).await?;

@@ -33,10 +33,10 @@ done
 image=$registry/owner/roo:$version
 
 IMAGE=$registry/$GH_REPO "$misc/dist.sh" "$binary" dist
-"$misc/check-dist.sh" dist
+"$misc/release/check-dist.sh" dist
 
 echo "nothing is published while an architecture is missing"
-if "$misc/publish.sh" dist || [ -e gh.log ] || [ -e registry ]; then exit 1; fi
+if "$misc/release/publish.sh" dist || [ -e gh.log ] || [ -e registry ]; then exit 1; fi
 
 # Docker 20.10 ignores `import --platform`, so this writes the image archive itself.
 tar --create --file layer.tar registry.yml
@@ -47,8 +47,8 @@ tar --create --gzip --file "dist/roo-$version-linux-arm64.image.tar.gz" manifest
 touch "dist/roo-$version-linux-arm64.tar.gz" "dist/roo_${version}_arm64.deb"
 
 echo "a second run publishes the same release"
-"$misc/publish.sh" dist
-"$misc/publish.sh" dist
+"$misc/release/publish.sh" dist
+"$misc/release/publish.sh" dist
 [ "$(grep -c "^release create v$version " gh.log)" = 1 ]
 for file in dist/*; do grep -q "^release upload .* ${file##*/}" gh.log; done
 (cd dist && sha256sum --check --strict SHA256SUMS)

@@ -3,8 +3,10 @@
 
 # install_package old|new
 install_package() {
-  local package
-  package=$(DPKG_DEB_COMPRESSOR_TYPE=none "/opt/$1/source/misc/deb.sh" "/opt/$1/roo" "/root/$1")
+  local script package
+  # Up to 0.10.0, the script was at the top of misc/.
+  script=$(find "/opt/$1/source/misc" -name deb.sh)
+  package=$(DPKG_DEB_COMPRESSOR_TYPE=none "$script" "/opt/$1/roo" "/root/$1")
   dpkg --install --force-confold "$package"
 }
 

@@ -36,7 +36,7 @@ ENVIRONMENT = {"PATH": PATH, "HOME": str(HERE), "SSL_CERT_FILE": str(CA), "GIT_S
 
 def command(program, *arguments):
     found = shutil.which(program, path=PATH)
-    assert found, f"no {program}; run misc/install.sh test and misc/install-apps.sh"
+    assert found, f"no {program}; run misc/install.sh test and misc/testing/install-apps.sh"
     return [found, *map(str, arguments)]
 
 

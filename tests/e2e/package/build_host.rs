@@ -57,7 +57,8 @@ async fn every_target_that_compiles_refuses_another_system_first() -> Result<()>
     let host = Host::new();
     host.write("bin/uname", "#!/bin/sh\necho Darwin\n")?;
     // A target without the check runs this shell, so it neither compiles nor installs anything.
-    let shell = host.write("shell", "#!/bin/sh\ncase $2 in misc/preflight.sh*) exec sh \"$@\";; esac\nexit 1\n")?;
+    let shell =
+        host.write("shell", "#!/bin/sh\ncase $2 in misc/build/preflight.sh*) exec sh \"$@\";; esac\nexit 1\n")?;
 
     for target in "build run test test-all soak fuzz corpus lint verify fix image deb dist arm64 bench".split(' ') {
         let mut make = with_tools_of(&host, Command::new("make"))?;

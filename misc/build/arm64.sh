@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Cross-builds Roo for arm64 Linux and prints the path of the binary.
 #
-#   misc/arm64.sh [PROFILE]      default: release
+#   misc/build/arm64.sh [PROFILE]      default: release
 #
 # It uses the Rust toolchain on PATH if that has the target (`rustup target add aarch64-unknown-linux-gnu`). Otherwise
 # it unpacks Debian's rustc-web into ~/.cache/roo/tools; the installed packages and dpkg's architectures do not change.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 die() { echo "arm64: $*" >&2; exit 1; }
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Renders the manual as a website with a search, by mdBook: `misc/website.sh DIRECTORY`. It replaces the directory's content.
+# Renders the manual as a website with a search, by mdBook: `misc/website/website.sh DIRECTORY`. It replaces the directory's content.
 set -euo pipefail
-out=$(realpath --canonicalize-missing "${1:?usage: misc/website.sh DIRECTORY}")
-cd "$(dirname "$0")/.."
+out=$(realpath --canonicalize-missing "${1:?usage: misc/website/website.sh DIRECTORY}")
+cd "$(dirname "$0")/../.."
 
 book=$(mktemp -d)
 trap 'rm -rf "$book"' EXIT
@@ -11,7 +11,7 @@ trap 'rm -rf "$book"' EXIT
 outline() {
   printf '%s\n' README.md docs/README.md
   grep -oP '^#\K# .*|\]\(\K\w[^):#]*\.md' docs/README.md | sed '/^#/!s|^|docs/|'
-  printf '%s\n' {ARCHITECTURE,BENCHMARKS,CONTRIBUTING,SECURITY}.md tests/fixtures/README.md
+  printf '%s\n' {ARCHITECTURE,BENCHMARKS,CONTRIBUTING,SECURITY}.md {misc,tests,tests/fixtures}/README.md
 }
 
 # mdBook's table of contents, which may list a page only once.
@@ -26,8 +26,8 @@ summary() {
   done
 }
 
-misc/copy-manual.sh "$book/src"
-cp misc/book.{toml,css} "$book"
+misc/release/copy-manual.sh "$book/src"
+cp misc/website/book.{toml,css} "$book"
 install -D -m 644 roo/src/features/dashboard/assets/logo.svg "$book/theme/favicon.svg"
 summary >"$book/src/SUMMARY.md"
 PATH=$HOME/.cache/roo/tools/mdbook/bin:$PATH mdbook build "$book" --dest-dir "$out"

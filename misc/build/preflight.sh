@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Checks what a build needs, so that it does not fail after the compilation.
 #
-#   misc/preflight.sh rust|deb|image...
+#   misc/build/preflight.sh rust|deb|image...
 set -euo pipefail
-here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
 die() { echo "$*" >&2; exit 1; }
 
@@ -47,6 +47,6 @@ for what in "${@:-}"; do
     rust) check_rust ;;
     deb) check_deb ;;
     image) check_image ;;
-    *) die "usage: misc/preflight.sh rust|deb|image..." ;;
+    *) die "usage: misc/build/preflight.sh rust|deb|image..." ;;
   esac
 done

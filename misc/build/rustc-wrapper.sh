@@ -13,4 +13,4 @@ case ${CARGO_CRATE_NAME:-} in
 esac
 command -v flock >/dev/null || exec "$@"
 # Any file can be the lock, except Cargo.lock, which cargo locks itself.
-exec flock "$mode" "${0%/*}/../Makefile" "$@"
+exec flock "$mode" "${0%/*}/../../Makefile" "$@"

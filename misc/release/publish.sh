@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Publishes the files that misc/dist.sh wrote on amd64 and arm64: `misc/publish.sh DIRECTORY`.
+# Publishes the files that misc/dist.sh wrote on amd64 and arm64: `misc/release/publish.sh DIRECTORY`.
 # It pushes the image that the Compose file names, and then creates the GitHub release. A failed run can be repeated.
 # Needs `docker login`, and GH_TOKEN and GH_REPO for `gh`.
 set -euo pipefail
-cd "${1:?usage: misc/publish.sh DIRECTORY}"
+cd "${1:?usage: misc/release/publish.sh DIRECTORY}"
 
 architectures=(amd64 arm64)
 image=$(grep -oP 'ROO_IMAGE:-\K[^}]+' compose.yaml)

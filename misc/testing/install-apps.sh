@@ -2,10 +2,10 @@
 # Installs the applications and clients of tests/e2e/apps that `misc/install.sh test` does not.
 # Exits with 77 if it cannot on this machine.
 set -euo pipefail
-requirements=$(dirname "$0")/../tests/e2e/apps/requirements.txt
+requirements=$(dirname "$0")/../../tests/e2e/apps/requirements.txt
 tools=$HOME/.cache/roo/tools
 
-"$(dirname "$0")/install.sh" apps || exit 77
+"$(dirname "$0")/../install.sh" apps || exit 77
 
 for package in gitea minio-server; do
   program=${package%-server}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs Debian packages for the tests, as root: `misc/apt.sh PACKAGE...`.
+# Installs Debian packages for the tests, as root: `misc/testing/apt.sh PACKAGE...`.
 # Waits while another program uses apt. No server that it installs starts, now or at the next boot.
 set -euo pipefail
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C

@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
 # Builds a Debian package with the systemd unit, the manual, man pages and shell completions, and prints its path.
 #
-#   misc/deb.sh BINARY DIRECTORY
+#   misc/release/deb.sh BINARY DIRECTORY
 set -euo pipefail
 
 die() { echo "deb: $*" >&2; exit 1; }
 
-[ $# = 2 ] || die "usage: misc/deb.sh BINARY DIRECTORY"
+[ $# = 2 ] || die "usage: misc/release/deb.sh BINARY DIRECTORY"
 binary=$1 out=$2
-here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
 if [ ! -f "$binary" ] || [ ! -x "$binary" ]; then die "there is no program at $binary: build it first"; fi
-"$here/misc/preflight.sh" deb
+"$here/misc/build/preflight.sh" deb
 
 umask 022
 root=$(mktemp -d)
@@ -23,7 +23,7 @@ mkdir -p "$root"/{DEBIAN,usr/bin,etc/roo} "$out" \
 
 roo=$root/usr/bin/roo
 # The symbol table stays: profiles need function names.
-"$here/misc/strip.sh" "$binary" "$roo"
+"$here/misc/build/strip.sh" "$binary" "$roo"
 chmod 755 "$roo"
 install -D -m 644 "$here/misc/deb/roo.service" "$root/lib/systemd/system/roo.service"
 install -D -m 644 "$here/misc/deb/roo-agent.service" "$root/lib/systemd/system/roo-agent.service"
@@ -44,7 +44,7 @@ gzip -9n "$share"/man/man1/*
   printf 'The licenses of the code that Roo links follow those two.\n\n'
   cat "$here/LICENSE-MIT" "$here/LICENSE-APACHE" "$here/misc/THIRD-PARTY-NOTICES"
 } >"$share/doc/roo/copyright"
-"$here/misc/copy-manual.sh" "$share/doc/roo"
+"$here/misc/release/copy-manual.sh" "$share/doc/roo"
 
 version=$("$roo" version | awk '{ print $2 }')
 # The commit time makes a package of a later commit an upgrade. The file's name lacks it, so that its URL follows from the tag.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The checks that `make verify` adds to CI's: `misc/verify.sh [PART...]`, or every part.
+# The checks that `make verify` adds to CI's: `misc/testing/verify.sh [PART...]`, or every part.
 set -uo pipefail
-cd "$(dirname "$0")/.." || exit
+cd "$(dirname "$0")/../.." || exit
 
 # shellcheck source=misc/parts.sh
 . misc/parts.sh

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Has the tarball, the package and the image of misc/dist.sh each serve a request over HTTPS: `misc/check-dist.sh DIRECTORY`.
+# Has the tarball, the package and the image of misc/dist.sh each serve a request over HTTPS: `misc/release/check-dist.sh DIRECTORY`.
 # The nodes listen on free ports of loopback, and use their own CA.
 set -euo pipefail
-cd "${1:?usage: misc/check-dist.sh DIRECTORY}"
+cd "${1:?usage: misc/release/check-dist.sh DIRECTORY}"
 
 work=$(mktemp -d)
 process='' container=''

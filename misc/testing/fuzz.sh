@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs fuzz targets, or all of them, for ROO_FUZZ_SECONDS each: `misc/fuzz.sh [TARGET...]`.
+# Runs fuzz targets, or all of them, for ROO_FUZZ_SECONDS each: `misc/testing/fuzz.sh [TARGET...]`.
 # ROO_FUZZ_OPTIONS holds options for `cargo fuzz`: `--dev` builds sooner and runs slower.
 set -uo pipefail
-cd "$(dirname "$0")/.." || exit
+cd "$(dirname "$0")/../.." || exit
 
 seconds=${ROO_FUZZ_SECONDS:-120}
 if ! [[ $seconds =~ ^[1-9][0-9]*$ ]]; then

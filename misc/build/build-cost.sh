@@ -2,11 +2,11 @@
 # Runs a build and prints its CPU time and the peak memory of all its processes together. Fails if the anonymous
 # memory is above the limit; the rest of the resident memory is mapped files, which the kernel can reclaim.
 #
-#   misc/build-cost.sh LIMIT_MB COMMAND...
+#   misc/build/build-cost.sh LIMIT_MB COMMAND...
 set -euo pipefail
 
 if [ $# -lt 2 ] || ! [[ $1 =~ ^[0-9]+$ ]]; then
-  echo "usage: misc/build-cost.sh LIMIT_MB COMMAND..., for example: misc/build-cost.sh 3000 make build" >&2
+  echo "usage: misc/build/build-cost.sh LIMIT_MB COMMAND..., for example: misc/build/build-cost.sh 3000 make build" >&2
   exit 2
 fi
 limit=$1
