@@ -1,4 +1,11 @@
 //! The life cycle of a cluster: attestation, bootstrap, membership changes and recovery from quorum loss.
+//!
+//! Roo overrules a node's data only when the evidence leaves no doubt:
+//!
+//! - `foreign` decides whether a node yields to a rescue, and `fork` compares the node's history with the leader's.
+//! - `superseded` moves the losing data to a directory, which a finding names.
+//! - If two clusters remain, `conflict` compares them and gives the fix.
+//! - A leader that is the only voter overrules no node (`lone_leader`).
 
 pub(crate) mod attest;
 pub(crate) mod bootstrap;

@@ -1,4 +1,7 @@
 //! The link between nodes: HTTP/2 over mutual TLS 1.3 on the Raft port.
+//!
+//! A node has up to three connections to each peer (`Channel`), so that heartbeats and votes never wait behind log entries
+//! or calls.
 
 mod abortable_body;
 pub(crate) mod address_book;

@@ -2,6 +2,8 @@
 //!
 //! A relay connects from `source`, which is one address or a network. A list *covers* the relay if one of its networks
 //! overlaps `source`. A list that names the relay's address by itself, or all addresses, is intended and does not count.
+//!
+//! `Engine::relays` in `roo-docker` decides on which ports Docker relays, and `doctor::relays` in `roo` reports the lists.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,7 @@
 //! One FastCGI request on a connection of its own, presented as an HTTP/1.1 stream.
+//!
+//! The policy `files` chooses the script, and `forward::fastcgi` turns the request head into parameters. Because of this
+//! adapter, retries and bodies use the same code as for HTTP upstreams.
 
 use std::io;
 use std::pin::Pin;

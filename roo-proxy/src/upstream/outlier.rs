@@ -5,6 +5,8 @@
 //! A peer with a lower weight receives fewer requests in the same time, so fewer of its requests are used, and both
 //! cover the same period. Old failures from an outage of all instances do not count against an instance with a low
 //! weight, because its busier peers have already pushed those failures out of their windows.
+//!
+//! `forward/simulation_test.rs` runs this rule on generated traffic.
 
 use super::group::Group;
 use super::instance::Instance;

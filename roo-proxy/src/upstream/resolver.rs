@@ -6,6 +6,9 @@
 //!
 //! An idle name is looked up once a minute, and at once by its next request. Containers stay at two seconds: their engine
 //! answers without asking another server, and reassigns their addresses.
+//!
+//! The lookups run on a thread of their own, with `getaddrinfo` or at `--resolver`. An address of Swarm's `tasks.NAME.`
+//! counts only if it is within one of the node's own networks.
 
 mod lookup;
 

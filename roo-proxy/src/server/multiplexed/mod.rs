@@ -1,4 +1,8 @@
 //! What HTTP/2 and HTTP/3 share. Each implements [`RequestStream`], which [`StreamDownstream`] adapts to the request loop.
+//!
+//! The [`scheduler`] decides which response writes next, and [`turns`] wakes that response. Until then, each protocol's
+//! `outflow` holds the response's bytes above `h2` or quinn. HTTP/2 grants a turn when the kernel has little unsent
+//! (`net::send_rate`). In HTTP/3, only the stream whose turn it is waits for quinn's send window.
 
 mod downstream;
 pub(crate) mod hold;

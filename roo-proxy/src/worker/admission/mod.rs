@@ -1,4 +1,7 @@
 //! Decisions by a client's address that depend on more than its route: bans, address lists and countries.
+//!
+//! Bans are not a policy. They are checked when a worker accepts a connection, and for each request from a trusted proxy. A
+//! new ban wakes the open connections that it covers, so that they close.
 
 pub(crate) mod banned;
 pub(crate) mod bans;

@@ -1,4 +1,6 @@
 //! Keeps the proxy's bans, address lists and country database current.
+//!
+//! Bans are stored, and end here. One node holds a lock to poll CrowdSec and to fetch each address list.
 
 pub(crate) mod api;
 mod attempts;

@@ -1,4 +1,8 @@
 //! What this node knows about certificates, as it is told to people.
+//!
+//! Every command and page that explains why a name has no certificate reads `Standing`. To find a rate limit, it runs the
+//! same code with which the issuer chooses a CA. The issuer stores an `OrderErrorKind` with each error, from which
+//! `monitor::certificate_fix` chooses the advice.
 
 mod selection;
 mod usage;

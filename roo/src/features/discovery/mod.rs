@@ -1,4 +1,12 @@
 //! Service discovery: the catalog of instances, their registration, and Docker as a source of routes and instances.
+//!
+//! The `Registrar` writes registrations and Docker tasks under `com.roo.service:`, attached to a lease. A heartbeat only
+//! renews the lease in the leader's memory. From those keys, each node builds a `Catalog` and the proxy's `ServiceTable`.
+//! The Lobby, Hound Dog and gossip APIs, DNS and Prometheus share one `Registry` of `roo-discovery`, which `roo agent` runs
+//! on a cache.
+//!
+//! A node takes the addresses of its own containers from its Docker daemon, and renews their lease only after it has stored
+//! them. An instance's metadata names its image, so that the cache can expire the responses of an earlier version.
 
 mod announced;
 pub(crate) mod api;

@@ -1,4 +1,13 @@
 //! Customer domains: asks the application about unknown names, checks their DNS, and stores them as aliases.
+//!
+//! 1. If any route has `domains.ask`, a handshake or a plain HTTP request for an unknown name waits for this module. `gate`
+//!    limits the rate, and caches refusals.
+//! 2. The proxy's first worker asks the endpoints (`forward::domains`). After an approval and a DNS check, the node writes
+//!    `com.roo.domain:<name>`.
+//! 3. Each node's watch adds the name to the `RouteTable` as an alias, and requests a certificate. An alias counts only for
+//!    a name without a route.
+//! 4. The name is rationed (`Names::set_rationed`), so that it leaves a part of the CA's limits to routed names. Before a
+//!    renewal, the issuer asks again through `roo_acme::Customers`.
 
 pub(crate) mod api;
 mod ask;

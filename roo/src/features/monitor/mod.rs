@@ -2,6 +2,9 @@
 //!
 //! Each node keeps its own figures. The node that is asked calls all others and merges their answers, so nothing
 //! here needs a quorum.
+//!
+//! The charts, `roo doctor`, `roo tail` and `roo top` all work that way. For the last two, each worker thread keeps its
+//! recent failures, a sample of its requests, and one queue per reader (`telemetry::live` in `roo-proxy`).
 
 pub(crate) mod api;
 pub(crate) mod attention;

@@ -2,6 +2,9 @@
 //!
 //! The leader has all nodes check each address, and changes the records by their majority. Nothing is stored: a new leader
 //! reads the records from the name servers or the provider.
+//!
+//! `plan` decides which addresses a name should have, and `roo_acme::AddressRecords` writes the difference. The proxy
+//! answers `/.roo/health` from one flag that this module sets, even before the routes are loaded (`server::starting`).
 
 mod checks;
 mod node_health;
