@@ -31,4 +31,9 @@ cp misc/website/book.{toml,css} "$book"
 install -D -m 644 roo/src/features/dashboard/assets/logo.svg "$book/theme/favicon.svg"
 summary >"$book/src/SUMMARY.md"
 PATH=$HOME/.cache/roo/tools/mdbook/bin:$PATH mdbook build "$book" --dest-dir "$out"
+
+# CSS cannot select an element by its text, so the names of labels get a class. The names of fields may break after a dot.
+mark_labels='s|<code>(roo\.[^ <]+</code>)|<code class="label">\1|g'
+mark_dots=':next; s|(<td><code>([a-z_]+\.<wbr>)*[a-z_]+\.)([a-z])|\1<wbr>\3|; t next'
+find "$out" -name '*.html' -exec sed -i -E -e "$mark_labels" -e "$mark_dots" {} +
 echo "open $out/index.html"
