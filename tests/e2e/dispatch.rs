@@ -1,7 +1,7 @@
 //! Dispatch by name and latency limits, on a node and on agents in service-manager's client and server modes.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use http::{Method, Response};
@@ -72,9 +72,17 @@ async fn a_client_agent_reaches_the_service_of_a_server_agent() -> Result<()> {
     }
     ensure!(ok(&node, &["service", "ls", "hello-world-server"]).await?.contains(&hello.address.to_string()));
 
+    let stopped = Instant::now();
     server.signal("TERM").await?;
     ensure!(server.wait().await?.success(), "{}", server.output());
-    wait_for(of_client, "/hello-world-server/hello", 404).await.map(drop)
+    node.knows("hello-world-server", &[]).await?;
+
+    // While the server's agent restarts, requests wait for it. On a busy machine, that may take longer than their 15 s.
+    let waiting = tokio::spawn(get(of_client, "/hello-world-server/hello"));
+    let _server = agent(&context, "restarted", node.api.address, &["--register", &register]).await?;
+    let answer = waiting.await??;
+    ensure!(answer.status == 200 || stopped.elapsed() >= Duration::from_secs(15), "{answer:?}");
+    Ok(())
 }
 
 #[tokio::test]

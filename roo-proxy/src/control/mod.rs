@@ -79,7 +79,8 @@ impl Control {
     }
 
     /// Swaps the services; the next request sees them. An endpoint that is gone gets nothing new from here on.
-    pub fn set_services(&self, services: ServiceTable) {
+    pub fn set_services(&self, mut services: ServiceTable) {
+        services.note_emptied(&self.0.services.load(), tokio::time::Instant::now());
         self.0.services.store(Arc::new(self.with_last_versions(services)));
         self.versions_changed();
         self.0.dispatch.retain(|service| self.0.has_service(service));

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::edits::Affinity;
 use crate::config::Timeouts;
 use crate::message::failure::{Failure, Refusal};
+use crate::route::destination::DestinationHost;
 use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
 use crate::upstream::TRIES;
@@ -214,6 +215,22 @@ pub(super) fn hold_timeout(worker: &Worker, entry: &Entry) -> Duration {
     let is_awaited = entry.upstreams.group().as_deref().is_some_and(|group| group.awaits_replacement(Instant::now()));
     let default = if is_awaited && global == Timeouts::default().replacement { REPLACEMENT_TIMEOUT } else { global };
     entry.route.replacement_timeout.unwrap_or(default)
+}
+
+/// Whether a service of the route has just lost its last instance, as it does while its agent restarts.
+pub(super) fn awaits_registration(worker: &Worker, entry: &Entry) -> bool {
+    let services = worker.shared.services.load();
+    let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
+    let is_awaited = |host: &DestinationHost| match host {
+        // A scaled service loses its last instance on purpose, and the request that wakes it has its own timeout.
+        DestinationHost::Service(name) => {
+            services.was_emptied_within(name, timeout) && !worker.shared.scaled.contains(name)
+        }
+        _ => false,
+    };
+
+    let upstreams = &entry.upstreams;
+    upstreams.options.waits_for_restart && upstreams.list.iter().any(|upstream| is_awaited(&upstream.destination.host))
 }
 
 /// Whether the route still leads to the instance's address.

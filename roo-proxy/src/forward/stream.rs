@@ -29,7 +29,8 @@ use crate::worker::admission::rules::ClientRule;
 /// Between attempts while a task is starting or being replaced.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A connection to one instance, after the PROXY header if the route sends one. Waits for a task that is starting.
+/// A connection to one instance, after the PROXY header if the route sends one. Waits for a task that is starting, or
+/// for an agent that restarts.
 pub(crate) async fn connect(
     worker: &Rc<Worker>,
     entry: &Entry,
@@ -52,7 +53,8 @@ pub(crate) async fn connect(
             Ok(None) => continue,
             Err(failure) => failure,
         };
-        let may_wait = failure != Failure::Forbidden && (awaited_start || may_hold());
+        let awaits_registration = failure == Failure::NoUpstream && pick::awaits_registration(worker, entry);
+        let may_wait = failure != Failure::Forbidden && (awaited_start || awaits_registration || may_hold());
         let Some(_waiting) = may_wait.then(|| entry.upstreams.wait()).flatten() else { return Err(failure) };
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

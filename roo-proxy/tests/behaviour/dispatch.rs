@@ -1,25 +1,32 @@
 //! The dispatch listener.
 
 use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
-use roo_proxy::{Config, Control, Listeners, Proxy, ScaledService, ServiceTable, ServiceUsage};
+use roo_proxy::{Config, Control, Listeners, Proxy, ScaledService, ServiceTable, ServiceUsage, Timeouts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{accept_async, client_async};
 
-use crate::bench::{Bench, SOON, loopback, until};
+use crate::bench::{Bench, SOON, eventually, loopback, until};
 use crate::client::{Raw, field, get, raw, status};
 use crate::services::endpoint;
 use crate::upstream::{Upstream, nobody, read_head};
 
 /// A proxy with all three listeners, and the address of its dispatch listener.
 fn start() -> (Bench, SocketAddr) {
+    start_with(Timeouts::default().replacement)
+}
+
+/// As [`start`], with this `replacement_timeout`.
+fn start_with(replacement: Duration) -> (Bench, SocketAddr) {
     let listeners = Listeners::bind(loopback(), loopback(), 2).unwrap();
     let listeners = listeners.with_dispatch(TcpListener::bind(loopback()).unwrap()).unwrap();
     let address = listeners.dispatch().unwrap();
-    (Bench::on(listeners, Config::default()), address)
+    let timeouts = Timeouts { replacement, ..Timeouts::default() };
+    (Bench::on(listeners, Config { timeouts, ..Config::default() }), address)
 }
 
 fn register(control: &Control, services: &[(&str, SocketAddr)]) {
@@ -55,8 +62,27 @@ async fn the_first_segment_names_the_service_and_is_removed() {
     assert_eq!(status(&ask(dispatch, "[nonsense]", "/shop/").await), 400);
     assert_eq!(status(&ask(dispatch, "localhost", "/dead/").await), 502);
     register(&bench.control, &[]);
-    assert_eq!(error(&ask(dispatch, "localhost", "/shop/").await), (404, "unknown-service"));
     assert!(bench.control.upstreams(10).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_service_that_has_lost_its_last_instance_is_awaited_and_then_unknown() {
+    let shop = Upstream::echo("shop").await;
+    let (bench, dispatch) = start_with(SOON);
+    register(&bench.control, &[("shop", shop.address)]);
+    register(&bench.control, &[]);
+    let agent = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        register(&bench.control, &[("shop", shop.address)]);
+    };
+    let (response, ()) = tokio::join!(ask(dispatch, "localhost", "/shop/"), agent);
+    assert_eq!(status(&response), 200, "{response}");
+
+    let (bench, dispatch) = start_with(Duration::from_millis(100));
+    register(&bench.control, &[("shop", shop.address)]);
+    register(&bench.control, &[]);
+    let is_unknown = async || error(&ask(dispatch, "localhost", "/shop/").await) == (404, "unknown-service");
+    eventually("the service is unknown", is_unknown).await;
 }
 
 #[tokio::test]

@@ -130,6 +130,36 @@ async fn what_stops_ends_what_it_has_and_gets_nothing_new() {
 }
 
 #[tokio::test]
+async fn requests_wait_for_a_service_that_has_lost_its_last_instance() {
+    let upstream = Upstream::echo("a").await;
+    let bench = Dns::start().await.bench();
+    bench.routes(&[
+        ("shop.test:http", r#"{"to":"http://shop.service.roo","replacement_timeout":"10m"}"#),
+        ("fast.test:http", r#"{"to":"http://shop.service.roo","replacement_timeout":"10m","fail_fast":true}"#),
+        ("brief.test:http", r#"{"to":"http://shop.service.roo","replacement_timeout":"200ms"}"#),
+    ]);
+    let instance = endpoint(upstream.address, 1);
+
+    // An instance that was drained first is not expected back, and Docker announces a replacement itself.
+    let drained = ServiceTable::new([("shop".to_owned(), vec![Endpoint { stopping: true, ..instance.clone() }])]);
+    let tasks = [("shop".to_owned(), vec![instance.clone()])];
+    for before in [drained, ServiceTable::new(tasks.clone()).with_tasks(tasks)] {
+        bench.control.set_services(before);
+        bench.control.set_services(ServiceTable::default());
+        assert_eq!(status(&get(bench.http, "shop.test").await), 503);
+    }
+
+    bench.service("shop", vec![instance.clone()]);
+    bench.control.set_services(ServiceTable::default());
+    let agent = async {
+        assert_eq!(status(&get(bench.http, "fast.test").await), 503);
+        assert_eq!(status(&get(bench.http, "brief.test").await), 503);
+        bench.service("shop", vec![instance]);
+    };
+    assert_eq!(tokio::join!(who(&bench), agent).0, "a");
+}
+
+#[tokio::test]
 async fn a_request_that_looks_for_another_instance_passes_by_what_has_left() {
     // It accepts no TLS and says nothing, until it is let go.
     let first = TcpListener::bind(loopback()).await.unwrap();

@@ -38,7 +38,10 @@ impl Sending<'_> {
         self.tried = Tried::default();
         loop {
             let picked = self.pick_or_queue(false, client).await?;
-            let Some(reason) = self.hold_reason() else { return picked.ok_or_else(|| self.no_instance()) };
+            let awaits_registration =
+                picked.is_none() && self.may_hold(Instant::now()) && pick::awaits_registration(self.worker, entry);
+            let reason = self.hold_reason().or(awaits_registration.then_some(WaitReason::Restart));
+            let Some(reason) = reason else { return picked.ok_or_else(|| self.no_instance()) };
             let try_reconnect = || entry.upstreams.try_reconnect(Instant::now());
             let is_ready = |it: &Picked| ends_hold(reason, it.chosen, it.instance().is_refusing(), try_reconnect);
             if let Some(picked) = picked.filter(is_ready) {
@@ -51,16 +54,20 @@ impl Sending<'_> {
     /// Why an instance is expected soon; `None` if none is, or the request has been held long enough.
     pub(super) fn hold_reason(&self) -> Option<WaitReason> {
         let (upstreams, now) = (&self.entry.upstreams, Instant::now());
-        if self.is_hold_refused
-            || self.outgoing.edits.is_some_and(|edits| edits.has_fallback)
-            || self.held_since.is_some_and(|since| now - since >= pick::hold_timeout(self.worker, self.entry))
-        {
+        if !self.may_hold(now) {
             None
         } else if upstreams.is_changing(now) {
             Some(WaitReason::Replacement)
         } else {
             upstreams.is_restarting(now).then_some(WaitReason::Restart)
         }
+    }
+
+    /// Whether the request may wait at all, and has time left.
+    fn may_hold(&self, now: Instant) -> bool {
+        !self.is_hold_refused
+            && !self.outgoing.edits.is_some_and(|edits| edits.has_fallback)
+            && self.held_since.is_none_or(|since| now - since < pick::hold_timeout(self.worker, self.entry))
     }
 
     /// Holds the request for one interval.

@@ -182,6 +182,22 @@ async fn an_admitted_connection_wakes_the_service_and_counts_as_use() {
 }
 
 #[tokio::test]
+async fn a_connection_waits_for_a_service_that_has_lost_its_last_instance() {
+    let (bench, upstream) = (opening(Config::default()), greeter("a").await);
+    let address = serve(&bench, Tcp, json!({"to": "tcp://db.service.roo", "replacement_timeout": "10m"})).await;
+    let registered = ServiceTable::new([("db".to_owned(), vec![endpoint(upstream.address, 1)])]);
+    bench.control.set_services(registered.clone());
+    bench.control.set_services(ServiceTable::default());
+
+    let agent = async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        bench.control.set_services(registered);
+    };
+    let ((_, greeting), ()) = tokio::join!(greeted(address), agent);
+    assert_eq!(greeting, "a");
+}
+
+#[tokio::test]
 async fn a_service_port_is_opened_once_and_needs_no_route() {
     let (bench, upstream, ip) = (Bench::start(), greeter("a").await, at(0).ip());
     bench.control.set_services(ServiceTable::new([("db".to_owned(), vec![endpoint(upstream.address, 1)])]));
