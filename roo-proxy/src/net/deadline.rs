@@ -47,6 +47,8 @@ pub(crate) struct Activity {
     response: Cell<u64>,
     /// Whether the client has yet to send a part of the body that the response waits for.
     starved: Cell<bool>,
+    /// Whether the request is a stream of messages, whose client may be silent for as long as that of a tunnel.
+    is_request_stream: Cell<bool>,
     /// As the routes of its exchanges have it; none before the first.
     patience: Cell<Option<Patience>>,
     /// Exchanges under way.
@@ -202,7 +204,13 @@ impl Activity {
     /// once they have sent everything. While the client pauses, the patience with bodies counts.
     pub(crate) fn await_rest(&self) {
         let body = self.patience.get().map_or(REST_WITHIN, |patience| patience.body);
+        self.is_request_stream.set(false);
         self.await_response(body.min(REST_WITHIN));
+    }
+
+    /// Marks the request as a stream of messages: while it [starves](Activity::starves) the response, the tunnel timeout counts.
+    pub(crate) fn set_request_stream(&self) {
+        self.is_request_stream.set(true);
     }
 
     /// Whether the response waits for more of the request. From then on the patience with bodies counts, if it is greater.
@@ -310,16 +318,21 @@ impl Activity {
     /// How many milliseconds a connection may stay in its phase without a sign of life.
     fn limit(&self, timeouts: &Timeouts) -> Option<u64> {
         let body = || self.patience.get().map_or(timeouts.body, |patience| patience.body);
+        let tunnel = || self.patience.get().map_or(timeouts.tunnel, |patience| patience.tunnel);
         let limit = match self.phase() {
             Phase::Untimed => return None,
             Phase::Response => {
                 let response = Duration::from_millis(self.response.get());
-                if self.starved.get() { response.max(body()) } else { response }
+                match (self.starved.get(), self.is_request_stream.get()) {
+                    (false, _) => response,
+                    (true, false) => response.max(body()),
+                    (true, true) => response.max(body()).max(tunnel()),
+                }
             }
             Phase::Idle => timeouts.idle,
             Phase::Head => timeouts.header,
             Phase::Exchange => body(),
-            Phase::Tunnel => self.patience.get().map_or(timeouts.tunnel, |patience| patience.tunnel),
+            Phase::Tunnel => tunnel(),
         };
         Some(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
     }
@@ -377,6 +390,7 @@ impl Sweep {
             noticed: Cell::new(None),
             response: Cell::new(0),
             starved: Cell::new(false),
+            is_request_stream: Cell::new(false),
             patience: Cell::default(),
             exchanges: Cell::new(0),
             waits: Cell::new(0),

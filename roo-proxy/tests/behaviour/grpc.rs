@@ -1,5 +1,7 @@
 //! gRPC through the proxy, at the level of its frames (github.com/grpc/grpc: `PROTOCOL-HTTP2.md`).
 
+use std::time::Duration;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::RecvStream;
 use h2::server::SendResponse;
@@ -7,6 +9,8 @@ use http::{HeaderMap, Request, Response};
 use http_body::Frame;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use roo_proxy::{Config, Timeouts};
+use serde_json::json;
 
 use crate::bench::{Bench, SOON};
 use crate::client::{Body, streamed};
@@ -154,6 +158,51 @@ async fn a_call_is_answered_while_it_is_made() {
     drop(sender);
     let last = tokio::time::timeout(SOON, response.frame()).await.unwrap().unwrap().unwrap();
     assert_eq!(last.into_trailers().unwrap()["grpc-status"], "0");
+}
+
+/// As grpc-go and grpcio, it sends its headers only with its reply. It replies a while after the end of the request, and
+/// never to the method `Hang`.
+async fn service_with_late_headers() -> Upstream {
+    Upstream::streams(100, |request: Request<RecvStream>, mut respond: SendResponse<Bytes>| async move {
+        let hangs = request.uri().path().ends_with("/Hang");
+        let mut body = request.into_body();
+        while let Some(Ok(_)) = body.data().await {}
+        tokio::time::sleep(if hangs { SOON } else { Duration::from_millis(300) }).await;
+        let head = Response::builder().header("content-type", "application/grpc").header("grpc-status", "0");
+        let _ = respond.send_response(head.body(()).unwrap(), true);
+    })
+    .await
+}
+
+#[tokio::test]
+async fn an_open_call_without_response_headers_has_the_tunnel_timeout() {
+    let (short, silence) = (Duration::from_secs(2), Duration::from_secs(4));
+    let cases = [
+        ("Sum", json!({}), None),
+        ("Sum", json!({"tunnel_timeout": "1s"}), Some("request-timeout")),
+        ("Sum", json!({"body_timeout": "1s"}), Some("request-timeout")),
+        // Once the request is complete, the response timeout counts.
+        ("Hang", json!({}), Some("upstream-timeout")),
+    ];
+    let calls = cases.map(async |(method, mut route, error)| {
+        let upstream = service_with_late_headers().await;
+        let timeouts = Timeouts { response: short, body: short, ..Timeouts::default() };
+        let bench = Bench::with(Config { timeouts, ..Config::default() });
+        route["to"] = json!(upstream.h2c());
+        bench.routes(&[("grpc.test:https", route.to_string())]);
+        let mut client = bench.https2("grpc.test").await;
+
+        let (sender, body) = streamed();
+        let is_cut = error == Some("request-timeout");
+        tokio::spawn(async move {
+            sender.send(Frame::data(message("hello"))).await.unwrap();
+            tokio::time::sleep(if is_cut { SOON } else { silence }).await;
+        });
+        let response = client.send_request(call(method).map(|_| body)).await.unwrap();
+        let found = response.headers().get("roo-error").map(|value| value.to_str().unwrap());
+        assert_eq!(found, error, "{method} on {route}");
+    });
+    futures_util::future::join_all(calls).await;
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use crate::forward::Outgoing;
 use crate::forward::pick::Picked;
 use crate::forward::{Downstream, connect};
 use crate::message::failure::Failure;
+use crate::message::streaming;
 use crate::upstream::connection::{ConnectError, Connection, UpstreamStream};
 use crate::upstream::http2::{Exchange, FIELD_BYTES, SHARED_FIELDS_BYTES_MAX, Turn, asks_for_websocket};
 use crate::upstream::pool::Key;
@@ -97,6 +98,11 @@ impl Sending<'_> {
         }
 
         let activity = self.worker.sweep.activity();
+        // Many gRPC servers send their headers only with their first message. This is limited to HTTP/2 upstreams, since any
+        // client can claim a content type, and a silent request would occupy a whole connection of an HTTP/1 upstream.
+        if self.entry.route.body_timeout.is_none() && streaming::is_stream(&self.outgoing.request.fields) {
+            activity.set_request_stream();
+        }
         let begun = Exchange::begin(turn, &head, scheme, activity.clone());
         head.clear();
         let exchange = match begun {

@@ -300,6 +300,8 @@ impl RequestSide {
                     }
                 }
                 Ok(Step::End) => {
+                    // The response timeout starts now, even if the last message was sent long ago.
+                    activity.wrote(0);
                     let trailers = self.body.take_trailers();
                     self.end(trailers)?;
                 }
