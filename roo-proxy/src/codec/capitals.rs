@@ -1,7 +1,7 @@
-//! The usual capitals of header names. HTTP/2 has only lower case, and some HTTP/1 servers compare names by case.
+//! The usual capitals of header names. HTTP/2 has only lower case, but some HTTP/1 servers and clients compare names by
+//! case. For example, firmware updaters look for `Content-Length: `.
 //!
-//! Roo writes its own headers, and those of HTTP/2 and HTTP/3 clients, in the conventional form, such as
-//! `Content-Type`.
+//! In HTTP/1, Roo therefore uses the conventional form for its own headers, and for those of HTTP/2 and HTTP/3 clients.
 
 use bytes::BytesMut;
 
@@ -21,6 +21,32 @@ pub(crate) fn write_capitalized(out: &mut BytesMut, name: &[u8], value: &[u8]) {
         }
         starts_word = *byte == b'-';
     }
+}
+
+/// As [`write_capitalized`], but faster for the names that most responses have.
+pub(crate) fn write_capitalized_response_header(out: &mut BytesMut, name: &[u8], value: &[u8]) {
+    // With the separator, so that the line takes one copy less, which pays for the lookup.
+    let start = match name {
+        b"accept-ranges" => "Accept-Ranges: ",
+        b"age" => "Age: ",
+        b"alt-svc" => "Alt-Svc: ",
+        b"cache-control" => "Cache-Control: ",
+        b"cache-status" => "Cache-Status: ",
+        b"content-encoding" => "Content-Encoding: ",
+        b"content-type" => "Content-Type: ",
+        b"date" => "Date: ",
+        b"etag" => "ETag: ",
+        b"last-modified" => "Last-Modified: ",
+        b"location" => "Location: ",
+        b"server" => "Server: ",
+        b"strict-transport-security" => "Strict-Transport-Security: ",
+        b"vary" => "Vary: ",
+        b"x-content-type-options" => "X-Content-Type-Options: ",
+        _ => return write_capitalized(out, name, value),
+    };
+    out.extend_from_slice(start.as_bytes());
+    out.extend_from_slice(value);
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Names that most requests have. A lookup costs less than capitalizing them.
@@ -43,16 +69,19 @@ fn irregular(name: &[u8]) -> Option<&'static str> {
         b"dnt" => "DNT",
         b"last-event-id" => "Last-Event-ID",
         b"mime-version" => "MIME-Version",
+        b"sec-websocket-accept" => "Sec-WebSocket-Accept",
         b"sec-websocket-extensions" => "Sec-WebSocket-Extensions",
         b"sec-websocket-key" => "Sec-WebSocket-Key",
         b"sec-websocket-protocol" => "Sec-WebSocket-Protocol",
         b"sec-websocket-version" => "Sec-WebSocket-Version",
         b"soapaction" => "SOAPAction",
+        b"www-authenticate" => "WWW-Authenticate",
         b"x-api-key" => "X-API-Key",
         b"x-csrf-token" => "X-CSRF-Token",
         b"x-http-method-override" => "X-HTTP-Method-Override",
         b"x-real-ip" => "X-Real-IP",
         b"x-xsrf-token" => "X-XSRF-TOKEN",
+        b"x-xss-protection" => "X-XSS-Protection",
         _ => return None,
     })
 }

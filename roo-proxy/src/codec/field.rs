@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 
+use super::capitals::write_capitalized_response_header;
 use super::head::write_field;
 
 /// One field line: a name in any case, a value without the blanks around it.
@@ -13,6 +14,8 @@ pub(crate) struct Field<'a> {
     pub(crate) kind: Kind,
     /// The line as it came, if that is how we would write it.
     line: Option<&'a [u8]>,
+    /// Whether Roo has added the field to a response. Its name is then in lower case.
+    is_added: bool,
 }
 
 /// The part that a field has in forwarding.
@@ -69,10 +72,15 @@ impl<'a> Field<'a> {
         Field::read(name, value, None)
     }
 
+    /// A field that Roo adds to a response. `name` is in lower case, and gets its usual capitals in HTTP/1.
+    pub(crate) fn added(name: &'a [u8], value: &'a [u8]) -> Field<'a> {
+        Field { is_added: true, ..Field::new(name, value) }
+    }
+
     /// A field that came as `line`, if that is how we would write it.
     #[inline(always)]
     pub(super) fn read(name: &'a [u8], value: &'a [u8], line: Option<&'a [u8]>) -> Field<'a> {
-        Field { name, value, kind: Kind::of(name), line }
+        Field { name, value, kind: Kind::of(name), line, is_added: false }
     }
 
     /// Appends the line.
@@ -80,6 +88,7 @@ impl<'a> Field<'a> {
     pub(crate) fn write(&self, out: &mut BytesMut) {
         match self.line {
             Some(line) => out.extend_from_slice(line),
+            None if self.is_added => write_capitalized_response_header(out, self.name, self.value),
             None => write_field(out, self.name, self.value),
         }
     }

@@ -24,7 +24,7 @@ mod scan;
 mod trailers;
 pub(crate) mod websocket;
 
-pub(crate) use capitals::write_capitalized;
+pub(crate) use capitals::{write_capitalized, write_capitalized_response_header};
 pub(crate) use decoder::{Decoder, Step};
 pub(crate) use encoder::Encoder;
 pub(crate) use field::{Claim, Field, Kind, normalized};

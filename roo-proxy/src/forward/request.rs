@@ -228,7 +228,7 @@ impl<'a> Outgoing<'a> {
             out.extend_from_slice(line.as_bytes());
         }
         out.extend_from_slice(upstream.origin_host.as_bytes());
-        self.id.write_capitalized(out);
+        self.id.write(out);
         if let Some(trace) = self.trace {
             trace.write(out);
         }

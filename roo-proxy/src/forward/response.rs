@@ -41,13 +41,13 @@ impl Incoming<'_> {
             field.write(out);
         }
         if !dated {
-            write_field(out, "date", self.date.as_bytes());
+            write_field(out, "Date", self.date.as_bytes());
         }
         match self.framing {
-            Framing::Chunked => write_field(out, "transfer-encoding", b"chunked"),
+            Framing::Chunked => write_field(out, "Transfer-Encoding", b"chunked"),
             framing => {
                 if let Some(length) = shown_length(self.response, framing) {
-                    write_number(out, "content-length", length);
+                    write_number(out, "Content-Length", length);
                 }
             }
         }
@@ -79,9 +79,9 @@ pub(crate) fn write_interim(out: &mut BytesMut, response: &Response<'_>, id: Opt
 /// Appends the response's `Upgrade` headers, and the `Connection` option that must accompany them.
 #[cold]
 fn write_upgrade(out: &mut BytesMut, response: &Response<'_>) {
-    write_field(out, "connection", b"upgrade");
+    write_field(out, "Connection", b"upgrade");
     for protocol in response.fields.of_kind(Kind::Upgrade) {
-        write_field(out, "upgrade", protocol);
+        write_field(out, "Upgrade", protocol);
     }
 }
 
@@ -176,8 +176,8 @@ pub(crate) fn write_status(out: &mut BytesMut, is_http10: bool, status: u16, rea
 /// Appends what `Connection` has to say (RFC 9112 §9.3).
 pub(crate) fn write_connection(out: &mut BytesMut, is_http10: bool, keeps: bool) {
     match (keeps, is_http10) {
-        (false, _) => write_field(out, "connection", b"close"),
-        (true, true) => write_field(out, "connection", b"keep-alive"),
+        (false, _) => write_field(out, "Connection", b"close"),
+        (true, true) => write_field(out, "Connection", b"keep-alive"),
         (true, false) => {}
     }
 }
@@ -202,7 +202,7 @@ mod tests {
                     Proxy-Authenticate: x\r\nX-Request-Id: theirs\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\nContent-Length: 2\r\n\r\n";
         assert_eq!(
             passed(head, false, false, true),
-            "HTTP/1.1 200 Fine\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\ndate: now\r\ncontent-length: 2\r\nx-request-id: ID\r\n\r\n"
+            "HTTP/1.1 200 Fine\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\nDate: now\r\nContent-Length: 2\r\nX-Request-Id: ID\r\n\r\n"
         );
     }
 
@@ -210,28 +210,28 @@ mod tests {
     fn the_frame_is_the_clients() {
         let frame = |head: &str, to_head, is_http10| {
             let text = passed(head, to_head, is_http10, true);
-            let is_frame = |line: &&str| line.starts_with("content-length") || line.starts_with("transfer-encoding");
+            let is_frame = |line: &&str| line.starts_with("Content-Length") || line.starts_with("Transfer-Encoding");
             text.lines().filter(is_frame).collect::<Vec<_>>().join(", ")
         };
         assert_eq!(
             frame("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", false, false),
-            "transfer-encoding: chunked"
+            "Transfer-Encoding: chunked"
         );
         assert_eq!(frame("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", false, true), "");
-        assert_eq!(frame("HTTP/1.0 200 OK\r\n\r\n", false, false), "transfer-encoding: chunked");
-        assert_eq!(frame("HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", true, false), "content-length: 7");
-        assert_eq!(frame("HTTP/1.1 304 x\r\nContent-Length: 7\r\n\r\n", false, false), "content-length: 7");
+        assert_eq!(frame("HTTP/1.0 200 OK\r\n\r\n", false, false), "Transfer-Encoding: chunked");
+        assert_eq!(frame("HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", true, false), "Content-Length: 7");
+        assert_eq!(frame("HTTP/1.1 304 x\r\nContent-Length: 7\r\n\r\n", false, false), "Content-Length: 7");
         assert_eq!(frame("HTTP/1.1 204 x\r\nContent-Length: 7\r\n\r\n", false, false), "");
-        assert_eq!(frame("HTTP/1.1 200 x\r\nContent-Length: 0\r\n\r\n", false, false), "content-length: 0");
+        assert_eq!(frame("HTTP/1.1 200 x\r\nContent-Length: 0\r\n\r\n", false, false), "Content-Length: 0");
     }
 
     #[test]
     fn what_becomes_of_the_connection_is_told() {
         let head = "HTTP/1.1 200\r\nDate: then\r\nContent-Length: 0\r\n\r\n";
-        assert!(passed(head, false, false, false).contains("\r\nconnection: close\r\n"));
-        assert!(passed(head, false, true, true).contains("\r\nconnection: keep-alive\r\n"));
+        assert!(passed(head, false, false, false).contains("\r\nConnection: close\r\n"));
+        assert!(passed(head, false, true, true).contains("\r\nConnection: keep-alive\r\n"));
         let kept = passed(head, false, false, true);
-        assert!(kept.starts_with("HTTP/1.1 200 OK\r\nDate: then\r\n") && !kept.contains("connection"), "{kept}");
+        assert!(kept.starts_with("HTTP/1.1 200 OK\r\nDate: then\r\n") && !kept.contains("Connection"), "{kept}");
     }
 
     #[test]

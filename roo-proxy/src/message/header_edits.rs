@@ -137,12 +137,12 @@ impl HeaderEdits {
         head.truncate(kept);
     }
 
-    /// Edits parsed headers. Their `Connection` header cannot remove what is added.
+    /// Edits the parsed headers of a response. Their `Connection` header cannot remove what is added.
     pub(crate) fn apply_to_fields<'a>(&'a self, fields: &mut Fields<'a>) {
         fields.remove_nominated();
         fields.retain(|field| !self.removes(field.name));
         for (name, value) in self.added() {
-            let mut field = Field::new(name.as_ref(), value.as_bytes());
+            let mut field = Field::added(name.as_ref(), value.as_bytes());
             // Only the upstream's own ID is dropped when the head is written.
             if field.kind == Kind::XRequestId {
                 field.kind = Kind::EndToEnd;

@@ -27,8 +27,7 @@ pub(crate) enum RequestId {
 const DIGITS: usize = 32;
 
 /// The line of an id of ours, to be filled in.
-const OURS: &[u8; 48] = b"x-request-id: 00000000000000000000000000000000\r\n";
-const OURS_CAPITALIZED: &[u8; 48] = b"X-Request-Id: 00000000000000000000000000000000\r\n";
+const OURS: &[u8; 48] = b"X-Request-Id: 00000000000000000000000000000000\r\n";
 
 impl RequestId {
     /// The client's id if the client is trusted and the id sane, a new one otherwise.
@@ -68,26 +67,16 @@ impl RequestId {
         (!matches!(self, RequestId::Omitted)).then_some(self)
     }
 
-    /// Appends the field line, for a client.
+    /// Appends the HTTP/1 field line.
     #[inline(always)]
     pub(crate) fn write(&self, out: &mut BytesMut) {
-        self.write_line(out, *OURS);
-    }
-
-    /// Appends the field line, for an upstream.
-    #[inline(always)]
-    pub(crate) fn write_capitalized(&self, out: &mut BytesMut) {
-        self.write_line(out, *OURS_CAPITALIZED);
-    }
-
-    #[inline(always)]
-    fn write_line(&self, out: &mut BytesMut, mut line: [u8; 48]) {
         match self {
             RequestId::Ours(digits) => {
+                let mut line = *OURS;
                 line[14..46].copy_from_slice(digits);
                 out.extend_from_slice(&line);
             }
-            RequestId::Given(id) => write_field(out, &line[..X_REQUEST_ID.len()], id.as_bytes()),
+            RequestId::Given(id) => write_field(out, &OURS[..X_REQUEST_ID.len()], id.as_bytes()),
             RequestId::Omitted => {}
         }
     }
@@ -145,7 +134,7 @@ mod tests {
         for id in [RequestId::new(), RequestId::Given("abc-1".into())] {
             let mut line = BytesMut::new();
             id.write(&mut line);
-            assert_eq!(line, format!("x-request-id: {id}\r\n"));
+            assert_eq!(line, format!("X-Request-Id: {id}\r\n"));
         }
     }
 }

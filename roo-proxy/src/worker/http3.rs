@@ -94,7 +94,7 @@ impl Client {
         if let Some(value) = self.alt_svc()
             && !response.fields.iter().any(|field| field.name.eq_ignore_ascii_case(NAME))
         {
-            response.fields.push(Field::new(NAME, value.as_bytes()));
+            response.fields.push(Field::added(NAME, value.as_bytes()));
         }
     }
 

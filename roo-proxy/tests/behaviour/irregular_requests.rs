@@ -56,6 +56,35 @@ async fn headers_reach_http1_upstreams_in_their_usual_capitals() {
 }
 
 #[tokio::test]
+async fn roos_own_headers_reach_http1_clients_in_their_usual_capitals() {
+    let bench = Bench::start();
+    let upstream = Upstream::listen(|mut socket| async move {
+        read_head(&mut socket).await;
+        let _ = socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nmy-OWN: 1\r\nx-tight:1\r\n\r\nfw").await;
+    })
+    .await;
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("firmware.bin"), "fw").unwrap();
+    bench.control.set_file_roots(vec![directory.path().to_owned()]);
+    let edits = json!({"response": {"set": {"x-frame-options": "DENY", "cache-control": "no-store"}}});
+    bench.routes(&[
+        ("proxied.test:http", json!({"to": upstream.url(), "headers": edits}).to_string()),
+        ("files.test:http", format!("file:{}", directory.path().display())),
+    ]);
+
+    for (host, names) in [
+        ("proxied.test", &["X-Frame-Options", "Cache-Control", "my-OWN", "x-tight"][..]),
+        ("files.test", &["Content-Type", "ETag", "Last-Modified", "Accept-Ranges"]),
+        ("unknown.test", &["Content-Type", "Roo-Error"]),
+    ] {
+        let request = format!("GET /firmware.bin HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        let response = raw(bench.http, &request).await;
+        assert_has_headers(&response, names);
+        assert_has_headers(&response, &["Content-Length", "Date", "Connection", "X-Request-Id"]);
+    }
+}
+
+#[tokio::test]
 async fn a_route_may_keep_a_well_formed_request_id() {
     let (bench, upstream) = (Bench::start(), mirror().await);
     let keeping = json!({"to": upstream.url(), "request_id": "keep"}).to_string();

@@ -166,7 +166,7 @@ async fn a_426_keeps_its_upgrade_header() {
         let response = raw(bench.http, &format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")).await;
         assert_eq!(field(&response, "upgrade"), Some("websocket"), "{host}");
         assert!(
-            response.contains("connection: upgrade\r\n") && response.contains("connection: close\r\n"),
+            response.contains("Connection: upgrade\r\n") && response.contains("Connection: close\r\n"),
             "{response}"
         );
     }

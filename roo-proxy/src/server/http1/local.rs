@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use bytes::BytesMut;
 
 use super::{AfterResponse, Connection};
-use crate::codec::{Framing, write_field, write_number};
+use crate::codec::{Framing, write_capitalized_response_header, write_field, write_number};
 use crate::forward::{write_connection, write_status};
 use crate::message::failure::Failure;
 use crate::message::local_reply::{self, Form};
@@ -48,18 +48,18 @@ pub(super) fn write_local(out: &mut BytesMut, local: &LocalResponse<'_>, is_http
     let (response, status) = (&local.response, local.response.status().as_u16());
     write_status(out, is_http10, status, b"");
     for (name, value) in response.headers() {
-        write_field(out, name.as_str(), value.as_bytes());
+        write_capitalized_response_header(out, name.as_ref(), value.as_bytes());
     }
     // A cached response keeps its own.
     if !response.headers().contains_key(http::header::DATE) {
-        write_field(out, "date", local.date.as_bytes());
+        write_field(out, "Date", local.date.as_bytes());
     }
     local.id.write(out);
     write_connection(out, is_http10, !local.closes);
     match local.streamed.unwrap_or(Framing::Length(response.body().len() as u64)) {
         _ if matches!(status, 204 | 304) => {}
-        Framing::Length(length) => write_number(out, "content-length", length),
-        Framing::Chunked => write_field(out, "transfer-encoding", b"chunked"),
+        Framing::Length(length) => write_number(out, "Content-Length", length),
+        Framing::Chunked => write_field(out, "Transfer-Encoding", b"chunked"),
         Framing::None | Framing::UntilClose => {}
     }
     out.extend_from_slice(b"\r\n");

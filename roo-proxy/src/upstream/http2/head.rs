@@ -6,7 +6,7 @@ use http::uri::{Authority, PathAndQuery};
 use http::{HeaderMap, HeaderName, Method, Uri, response};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use crate::codec::{Encoder, Framing, Kind, Malformed, Request, write_field};
+use crate::codec::{Encoder, Framing, Kind, Malformed, Request, write_capitalized, write_field};
 use crate::message::header_cache::{HeaderCache, HeaderList};
 use crate::message::{grpc, request_id, websocket};
 use crate::route::origin::Scheme;
@@ -126,7 +126,7 @@ pub(super) fn write_websocket(out: &mut BytesMut, head: &response::Parts, key: &
     write_status(out, 101);
     write_fields(out, &head.headers, Framing::Chunked);
     out.put_slice(b"connection: upgrade\r\nupgrade: websocket\r\n");
-    write_field(out, websocket::ACCEPT, websocket::accept(key).as_bytes());
+    write_capitalized(out, websocket::ACCEPT.as_bytes(), websocket::accept(key).as_bytes());
     out.put_slice(b"\r\n");
 }
 
