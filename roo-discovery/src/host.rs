@@ -44,6 +44,11 @@ impl HostRecord {
         label("ip").or(self.address).or_else(public).or_else(|| parse(self.name.as_str()))
     }
 
+    /// Whether the host reaches the cluster over loopback.
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        self.address.is_some_and(|address| address.to_canonical().is_loopback())
+    }
+
     /// One instance per label `service:NAME[:PORT]`. A label with an invalid name or port is only text.
     ///
     /// `service:NAME` has port 80, unless another label gives the service a port.

@@ -150,6 +150,10 @@ impl Gossip {
 
         let ((mut records, mut local), now): ((_, BTreeSet<RecordId>), _) = (self.registry.registered(), self.now());
         records.retain(|record| view.is_shared(record));
+        // Members that reach this process at another address than loopback may be on other machines.
+        if let Some(address) = members.own_ip() {
+            records = records.into_iter().map(|record| self.registry.record_for(address, record)).collect();
+        }
         local.insert(self.own_host.clone());
         view.set_local(local, now);
         let left_out = members.beat(records, now);

@@ -1,6 +1,7 @@
 //! An agent's registry as its connection to a node sees it.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,8 @@ pub(super) struct LinkState {
     scopes: Scopes,
     /// Whether a node has refused the token since then.
     is_refused: bool,
+    /// The agent's own address on the last connection.
+    pub(super) local_address: Option<IpAddr>,
     /// Set while the cache is current.
     pub(super) leadership: Option<Leadership>,
     /// Unix seconds; `None` until the first complete copy has arrived.
@@ -74,6 +77,11 @@ impl Link {
     /// Notes that the node has accepted the token.
     pub fn set_scopes(&self, scopes: Scopes) {
         self.update(|state| (state.scopes, state.is_refused) = (scopes, false));
+    }
+
+    /// Notes the agent's own address on this connection.
+    pub fn set_local_address(&self, address: IpAddr) {
+        self.update(|state| state.local_address = Some(address));
     }
 
     /// The ids of the cached records.

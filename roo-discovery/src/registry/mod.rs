@@ -7,6 +7,7 @@ mod election;
 mod events;
 mod guards;
 mod link;
+mod loopback;
 mod snapshot;
 mod store;
 mod subscribers;
@@ -183,6 +184,11 @@ impl Registry {
     /// An agent does not vouch for its cache, which includes what its node has heard.
     pub(crate) fn registered(&self) -> (Vec<Record>, BTreeSet<RecordId>) {
         self.0.state.lock().table.registered(self.0.cluster.is_some())
+    }
+
+    /// The records that this process has registered itself.
+    pub fn own_records(&self) -> Vec<Record> {
+        self.0.state.lock().table.registered(false).0
     }
 
     /// All versions of a record that a registration under its id would replace or hide.

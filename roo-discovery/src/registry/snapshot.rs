@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
-use crate::{HostName, HostRecord, Instance, InstanceId, Label, Labels, Record, RecordId, ServiceName, State};
+use crate::{Address, HostName, HostRecord, Instance, InstanceId, Label, Labels, Record, RecordId, ServiceName, State};
 
 type InstanceMap = RedBlackTreeMapSync<InstanceId, Arc<Instance>>;
 
@@ -37,12 +37,28 @@ pub struct Snapshot {
     services: RedBlackTreeMapSync<ServiceName, InstanceMap>,
     /// The instances that come from the labels of a host.
     derived: RedBlackTreeSetSync<RecordId>,
+    /// The hosts that reach the cluster over loopback.
+    on_loopback: RedBlackTreeSetSync<HostName>,
 }
 
 impl Snapshot {
     /// The hosts that announce themselves, by name.
     pub fn hosts(&self) -> impl Iterator<Item = &Arc<HostRecord>> {
         self.hosts.values()
+    }
+
+    pub(super) fn loopback_hosts(&self) -> impl Iterator<Item = &Arc<HostRecord>> {
+        self.on_loopback.iter().filter_map(|name| self.hosts.get(name))
+    }
+
+    /// The address of an instance in this snapshot. For an instance from a host's labels it
+    /// [depends on the caller](super::Registry::snapshot_for).
+    pub fn address_of(&self, instance: &Instance) -> Address {
+        let id = RecordId::Instance(instance.service.clone(), instance.id.clone());
+        match self.get(&id) {
+            Some(Record::Instance(shown)) if self.is_derived(&id) => shown.address.clone(),
+            _ => instance.address.clone(),
+        }
     }
 
     /// The host with this name, in any case.
@@ -129,6 +145,12 @@ impl Snapshot {
         } else if self.is_derived(id) {
             self.derived.remove_mut(id);
         }
+        match (&record, id) {
+            (Some(Record::Host(host)), _) if host.is_on_loopback() => self.on_loopback.insert_mut(host.name.clone()),
+            (_, RecordId::Host(name)) => drop(self.on_loopback.remove_mut(name)),
+            (_, RecordId::Instance(..)) => {}
+        }
+
         match (record, id) {
             (Some(Record::Host(host)), _) => self.hosts.insert_mut(host.name.clone(), host),
             (Some(Record::Instance(instance)), _) => {

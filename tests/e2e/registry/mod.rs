@@ -8,6 +8,7 @@ mod hound_dog;
 mod limits;
 mod own_labels;
 mod rights;
+mod single_node;
 
 use std::path::Path;
 

@@ -124,6 +124,40 @@ async fn an_idle_socket_ends_with_its_token_and_a_refused_agent_takes_no_registr
 }
 
 #[tokio::test]
+async fn an_agent_whose_registrations_are_refused_names_its_token_and_is_not_ready() -> Result<()> {
+    let context = Context::new();
+    let node = start(&context, &[]).await?;
+    let address = node.api.address.to_string();
+    let reader = Agent::start(&context, "reader", &["--join", &address]).await?;
+    ensure!(reader.api.get("/readyz").await?.status == 200);
+
+    // The second token may write the host, but not the instance that its label gives.
+    let token = scoped(&node.api, "hosts", &["com.roo.registry.host:"]).await?.token.unwrap_or_default();
+    for (name, flags) in [
+        ("labels", &["--labels", "service:mail:2525"][..]),
+        ("scoped", &["--labels", "service:mail:2525", "--token", &token]),
+        ("register", &["--register", "mail=127.0.0.1:2525"]),
+    ] {
+        let agent = Agent::start(&context, name, &[&["--join", &address], flags].concat()).await?;
+        let ready = agent.api.get("/readyz").await?;
+        ensure!(ready.status == 503 && ready.text().contains("--token"), "{name}: {}", ready.text());
+        until("the log names --token", async || {
+            let log = agent.process.output();
+            ensure!(log.contains("--token") && !log.contains("Authorization"), "{log}");
+            Ok(())
+        })
+        .await?;
+
+        let registration = r#"{"address":"127.0.0.1:9","app_name":"shop"}"#;
+        for (path, body) in [("/registry/register_instance", registration), ("/v1/labels", "service:shop")] {
+            let answer = agent.api.call(Method::POST, path, body).await?;
+            ensure!(answer.status == 403 && answer.text().contains("--token"), "{name} {path}: {}", answer.text());
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_short_listen_token_is_refused() -> Result<()> {
     let context = Context::new();
     let mut command = Agent::command(&context, &roo_bin());

@@ -1,7 +1,7 @@
 //! What the sender of a request may do with which keys.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
@@ -103,6 +103,8 @@ pub(crate) enum Lack {
     FromAPage,
     /// The token was made for something else.
     OutOfScope,
+    /// The caller is an agent, or calls through one, and the agent's token is missing or was made for something else.
+    AgentToken,
 }
 
 impl Rights {
@@ -136,6 +138,16 @@ impl Rights {
     /// Reading some keys and writing some, as `who`.
     pub(crate) fn within(who: &str, read: Scope, write: Scope) -> Self {
         Self { read, write, admin: false, ..Self::all(who) }
+    }
+
+    /// These rights, with refusals that name an agent's `--token`.
+    pub(crate) fn of_agent(self) -> Self {
+        Self { lack: Lack::AgentToken, ..self }
+    }
+
+    /// Where the request came from; loopback for the node's own calls.
+    pub(crate) fn caller(&self) -> IpAddr {
+        self.address.unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
     /// Who it is, as in the audit log.
@@ -221,7 +233,7 @@ impl Rights {
     pub(crate) fn check_export(&self) -> Result<(), ApiError> {
         match (self.export, self.lack) {
             (true, _) => Ok(()),
-            (false, Lack::NoToken | Lack::FromAPage) => Err(self.refusal("export private keys")),
+            (false, Lack::NoToken | Lack::FromAPage | Lack::AgentToken) => Err(self.refusal("export private keys")),
             (false, Lack::OutOfScope) => Err(ApiError::new(
                 StatusCode::FORBIDDEN,
                 "export-not-allowed",
@@ -250,6 +262,10 @@ impl Rights {
             Lack::NoToken => ApiError::token_needed(),
             Lack::FromAPage => {
                 ApiError::new(StatusCode::FORBIDDEN, "from-a-page", "a web page may not write without the token")
+            }
+            Lack::AgentToken => {
+                ApiError::new(StatusCode::FORBIDDEN, "not-allowed", format!("the agent may not {what}"))
+                    .hint("start it with a --token that may; `roo token add` creates one")
             }
             Lack::OutOfScope => {
                 ApiError::new(StatusCode::FORBIDDEN, "not-allowed", format!("the token `{}` may not {what}", self.who))

@@ -10,6 +10,7 @@ use axum::http::header::AUTHORIZATION;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use roo_discovery::Record;
 use roo_discovery::registry::Registry;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -45,8 +46,9 @@ pub(crate) async fn serve(listener: TcpListener, dialects: Dialects, access: Acc
     server::serve(listener, Server::new(Responder::new(router, None), None), shutdown).await;
 }
 
-/// An agent stays ready during an outage of the cluster, because it answers from its cache.
-async fn ready(State(registry): State<Registry>) -> (StatusCode, &'static str) {
+/// An agent stays ready during an outage of the cluster, because it answers from its cache. It is not ready while the cluster
+/// refuses what it is meant to register.
+async fn ready(State(registry): State<Registry>) -> (StatusCode, String) {
     let is_loaded = registry.is_loaded();
     let text = match (is_loaded, registry.is_current()) {
         (false, _) if registry.is_refused() => "[-] registry: the cluster refuses this agent; check --token\n",
@@ -55,7 +57,36 @@ async fn ready(State(registry): State<Registry>) -> (StatusCode, &'static str) {
         (true, false) => "[+] registry: not connected to a cluster\n",
         (true, true) => "[+] registry: connected\n",
     };
-    (if is_loaded { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+
+    match refused_registration(&registry) {
+        Some(refusal) => (StatusCode::SERVICE_UNAVAILABLE, format!("{text}[-] registrations: {}\n", refusal.text())),
+        None if is_loaded => (StatusCode::OK, text.to_owned()),
+        None => (StatusCode::SERVICE_UNAVAILABLE, text.to_owned()),
+    }
+}
+
+/// Why the cluster refuses one of the agent's records, if it does.
+fn refused_registration(registry: &Registry) -> Option<ApiError> {
+    let rights = within_cluster_rights(Rights::all("agent"), registry);
+    // An agent that only reads may still have a `--hostname`.
+    let is_only_a_name = |record: &Record| matches!(record, Record::Host(host) if host.labels.is_empty());
+    let records = registry.own_records();
+    records
+        .iter()
+        .filter(|record| !is_only_a_name(record))
+        .find_map(|record| compat::check_write(&rights, record).err())
+}
+
+/// Limits a caller's rights to those that the cluster gives the agent.
+fn within_cluster_rights(mut rights: Rights, registry: &Registry) -> Rights {
+    let scopes = registry.scopes();
+    rights.read = scopes.read.map_or(Scope::All, |prefixes| Scope::of(&prefixes));
+    // A caller that the agent itself does not let write keeps its own reason for a refusal.
+    if rights.write == Scope::All {
+        rights.write = scopes.write.map_or(Scope::All, |prefixes| Scope::of(&prefixes));
+        return rights.of_agent();
+    }
+    rights
 }
 
 async fn unknown_path(request: Request) -> ApiError {
@@ -69,19 +100,15 @@ async fn identified(
     next: Next,
 ) -> Response {
     let mut rights = match access.identify(&request) {
-        Ok(rights) => rights,
+        Ok(rights) => within_cluster_rights(rights, &registry),
         Err(refusal) => return refusal.into_response(),
     };
-    let scopes = registry.scopes();
-    rights.read = scopes.read.map_or(Scope::All, |prefixes| Scope::of(&prefixes));
-    if rights.write == Scope::All {
-        rights.write = scopes.write.map_or(Scope::All, |prefixes| Scope::of(&prefixes));
-    }
     if registry.is_refused() && !auth::is_read(request.method()) {
         let refusal = ApiError::new(StatusCode::FORBIDDEN, "not-allowed", "the cluster refuses this agent");
         return refusal.hint("start the agent with a valid --token").into_response();
     }
     rights.who = "agent".into();
+    rights.address = request.extensions().get::<Client>().map(|client| client.peer.ip().to_canonical());
     request.extensions_mut().insert(rights);
     read_timeout::in_time(request, |request| next.run(request)).await
 }

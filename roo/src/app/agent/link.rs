@@ -118,6 +118,7 @@ async fn session(
     shutdown: &CancellationToken,
 ) -> String {
     let ((sink, stream), (link, outgoing)) = (socket.split(), registry.link());
+    link.set_local_address(local);
     let session = Session { registry, proxy, link, local, ttl, began: Instant::now(), publishers: Mutex::default() };
     let goodbye_deadline = async {
         shutdown.cancelled().await;

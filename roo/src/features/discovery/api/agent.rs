@@ -89,7 +89,7 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
         let mut session = Session {
             socket,
             admission,
-            rights,
+            rights: rights.of_agent(),
             registry,
             store,
             candidate: None,
@@ -161,7 +161,7 @@ impl Session {
         for record in snapshot.records() {
             if self.may_read(&record.id()) {
                 bytes += record.footprint();
-                chunk.push(Update::Put(record));
+                chunk.push(self.put_update(record));
             }
             if bytes >= CHUNK_BYTES {
                 self.check_admission()?;
@@ -333,12 +333,13 @@ impl Session {
             encode(&match shared.notice() {
                 Notice::Event(event) => ToAgent::Event(event.clone()),
                 Notice::Changes(changes) => {
-                    ToAgent::Changes(changes.iter().filter(|change| self.may_read(&change.id)).map(update).collect())
+                    let readable = changes.iter().filter(|change| self.may_read(&change.id));
+                    ToAgent::Changes(readable.map(|change| self.update(change)).collect())
                 }
                 _ => ToAgent::Changes(Vec::new()),
             })
         };
-        if self.rights.read == Scope::All {
+        if self.rights.read == Scope::All && !self.registry.hides_loopback_from(self.rights.caller()) {
             return Some(socket::shared_text(shared, text));
         }
         let is_readable = match shared.notice() {
@@ -349,6 +350,17 @@ impl Session {
             _ => false,
         };
         is_readable.then(|| Message::text(text()))
+    }
+
+    fn update(&self, change: &Change) -> Update {
+        match &change.outcome {
+            Ok(record) => self.put_update(record.clone()),
+            Err(cause) => Update::Remove(change.id.clone(), *cause),
+        }
+    }
+
+    fn put_update(&self, record: Record) -> Update {
+        Update::Put(self.registry.record_for(self.rights.caller(), record))
     }
 
     fn may_read(&self, id: &RecordId) -> bool {
@@ -369,11 +381,4 @@ async fn with_send_timeout(send: impl Future<Output = Result<(), axum::Error>>) 
 /// The key prefix of a service's instances.
 fn prefix_of(service: &str) -> Option<String> {
     service.parse().ok().map(|service| keys::service_prefix(&service))
-}
-
-fn update(change: &Change) -> Update {
-    match &change.outcome {
-        Ok(record) => Update::Put(record.clone()),
-        Err(cause) => Update::Remove(change.id.clone(), *cause),
-    }
 }

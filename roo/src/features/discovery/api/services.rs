@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
+use roo_discovery::registry::Snapshot;
 use roo_discovery::{Catalog, Instance, InstanceId, NodeName, RECORD_BYTES_MAX, ServiceName, Source};
 use serde::Deserialize;
 
@@ -45,9 +46,13 @@ pub(crate) async fn list(
     let listed = |instance: &&Arc<Instance>| is_listed(&rights, instance);
     Ok(Json(match node {
         Some(node) => {
+            let shown = api.compat.dialects.registry.snapshot_for(rights.caller());
             let on_it = catalog.nodes().find(|(name, _)| name.as_str() == node);
-            let instances =
-                on_it.into_iter().flat_map(|(_, instances)| instances).filter(listed).map(|instance| row(instance));
+            let instances = on_it
+                .into_iter()
+                .flat_map(|(_, instances)| instances)
+                .filter(listed)
+                .map(|instance| row(instance, &shown));
             ServiceList::Instances(instances.collect())
         }
         None => {
@@ -77,7 +82,9 @@ pub(crate) async fn instances(
     let Query(FindQuery { key }) = query?;
     let catalog = api.catalog.now();
     let latencies = Latencies::of(&api.control, service.as_str());
-    let row = |instance: &Instance| services::Instance { latency: latencies.of_instance(instance), ..row(instance) };
+    let shown = api.compat.dialects.registry.snapshot_for(rights.caller());
+    let row =
+        |instance: &Instance| services::Instance { latency: latencies.of_instance(instance), ..row(instance, &shown) };
     let found: Vec<&Instance> = match key {
         Some(key) => catalog.find(service.as_str(), &key).into_iter().collect(),
         None => catalog.instances(service.as_str()).iter().map(Arc::as_ref).collect(),
@@ -95,7 +102,7 @@ pub(crate) async fn show(
     let key = keys::instance(&service, &id);
     rights.check_listed(rights.may_list(key.as_str()), key.as_str())?;
     match api.catalog.now().instance(service.as_str(), id.as_str()) {
-        Some(instance) => Ok(Json(row(instance))),
+        Some(instance) => Ok(Json(row(instance, &api.compat.dialects.registry.snapshot_for(rights.caller())))),
         None => Err(unknown(&service, &id)),
     }
 }
@@ -183,11 +190,12 @@ fn summary(name: &str, instances: &[Arc<Instance>]) -> Service {
     Service { service, instances, up, nodes: nodes.collect(), sources: sources.collect(), scale: None }
 }
 
-fn row(instance: &Instance) -> services::Instance {
+/// `shown` has the addresses for this caller.
+fn row(instance: &Instance, shown: &Snapshot) -> services::Instance {
     services::Instance {
         service: instance.service.to_string(),
         id: instance.id.to_string(),
-        address: instance.address.to_string(),
+        address: shown.address_of(instance).to_string(),
         node: instance.node.as_ref().map(ToString::to_string),
         source: instance.source.to_string(),
         state: name_of(instance.state),

@@ -41,6 +41,14 @@ pub(super) fn error(error: ApiError) -> Response {
     }
 }
 
+/// As [`error`], with a hint if it is the agent itself that lacks a right, which its caller could not guess.
+pub(super) fn agent_error(refusal: ApiError) -> Response {
+    if refusal.code != "not-allowed" {
+        return error(refusal);
+    }
+    (StatusCode::FORBIDDEN, json(&Denied { message: "access denied", hint: refusal.text() })).into_response()
+}
+
 /// `GET /` is also the first thing that a person tries, so its refusal says how to sign in.
 pub(super) fn root_route() -> Routes {
     Paths::new().route("/", get(root))

@@ -48,7 +48,7 @@ impl Compat {
 
     /// The records that the caller may read.
     fn snapshot(&self, rights: &Rights) -> Snapshot {
-        let snapshot = self.dialects.registry.snapshot();
+        let snapshot = self.dialects.registry.snapshot_for(rights.caller());
         match rights.read {
             Scope::All => snapshot,
             Scope::Under(_) => snapshot.filtered(|id| rights.may_read(keys::record(id).as_str())),
@@ -58,10 +58,11 @@ impl Compat {
 
 /// A node has a dashboard at `/`, and an agent has none.
 pub(crate) fn apis(compat: &Compat, has_dashboard: bool) -> [Dialect; 5] {
-    let root_error = if has_dashboard { lobby::root_error } else { lobby::error };
+    let root_error = if has_dashboard { lobby::root_error } else { lobby::agent_error };
+    let lobby_error = if has_dashboard { lobby::error } else { lobby::agent_error };
     [
         Dialect { routes: lobby::root_route().with_state(compat.clone()), format_error: root_error },
-        Dialect { routes: lobby::routes().with_state(compat.clone()), format_error: lobby::error },
+        Dialect { routes: lobby::routes().with_state(compat.clone()), format_error: lobby_error },
         Dialect { routes: prometheus::routes().with_state(compat.clone()), format_error: ApiError::into_response },
         Dialect { routes: hound_dog::routes().with_state(compat.clone()), format_error: hound_dog::error },
         Dialect { routes: gossip::routes().with_state(compat.clone()), format_error: gossip::error },

@@ -68,7 +68,7 @@ async fn instances(
     let service = wire::service(&service)?;
     rights.check_read(&keys::service_prefix(&service))?;
     compat.check_loaded()?;
-    let snapshot = compat.dialects.registry.snapshot();
-    let services = wire::endpoints(snapshot.instances(service.as_str()));
+    let snapshot = compat.dialects.registry.snapshot_for(rights.caller());
+    let services = wire::endpoints(snapshot.instances(service.as_str()), None);
     Ok(Json(if bare { Endpoints::Bare(services) } else { Endpoints::Named { services } }))
 }

@@ -1,6 +1,7 @@
 //! `/etcd/register` and `/etcd/monitor`: a subscription, and a registration that lives as long as the socket.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket, close_code};
@@ -8,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::SinkExt;
-use roo_discovery::registry::{Held, Interest, Subscription};
+use roo_discovery::registry::{Held, Interest, Registry, Shared, Subscription};
 use roo_discovery::{Address, Host, Instance, InstanceId, Record, ServiceName, Source};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -59,7 +60,7 @@ pub(super) async fn register(
     let (subscription, _) = registry.subscribe(Interest::Services(services));
     let held = allowed.and_then(|()| Ok(registry.hold(record, compat.dialects.ttl)?));
     admission.audit(change, held.as_ref().err()).await;
-    Ok(serve(compat, Handshake { upgrade, admission }, subscription, Some(held?)))
+    Ok(serve(compat, rights.caller(), Handshake { upgrade, admission }, subscription, Some(held?)))
 }
 
 pub(super) async fn monitor(
@@ -74,7 +75,7 @@ pub(super) async fn monitor(
         return Err(invalid("the parameter `monitor` is missing").hint("for example /etcd/monitor?monitor=shop,db"));
     }
     let (subscription, _) = compat.dialects.registry.subscribe(Interest::Services(services));
-    Ok(serve(compat, handshake?, subscription, None))
+    Ok(serve(compat, rights.caller(), handshake?, subscription, None))
 }
 
 fn instance(query: &Parameters) -> Result<Instance, ApiError> {
@@ -102,6 +103,7 @@ fn monitored(query: &Parameters, rights: &Rights) -> Result<BTreeSet<ServiceName
 
 fn serve(
     compat: Compat,
+    caller: IpAddr,
     Handshake { upgrade, admission }: Handshake,
     mut subscription: Subscription,
     held: Option<Held>,
@@ -118,12 +120,13 @@ fn serve(
             }
         };
         let overflow = subscription.overflow.clone();
+        let encode = |shared: &Shared| message_for(caller, &compat.dialects.registry, shared);
         let end = tokio::select! {
             biased;
             () = overflow.cancelled() => CloseReason::Slow,
             () = compat.shutdown.cancelled() => CloseReason::Stopping,
             () = revoked => CloseReason::Revoked,
-            end = run(&mut socket, &mut subscription, &admission, ttl) => end,
+            end = run(&mut socket, &mut subscription, &admission, ttl, encode) => end,
         };
 
         drop(subscription);
@@ -148,11 +151,21 @@ fn serve(
     })
 }
 
+/// All subscribers share one text, unless the addresses depend on the caller.
+fn message_for(caller: IpAddr, registry: &Registry, shared: &Shared) -> Message {
+    if registry.hides_loopback_from(caller) {
+        Message::text(wire::message(shared.notice(), Some(&registry.snapshot_for(caller))))
+    } else {
+        socket::shared_text(shared, || wire::message(shared.notice(), None))
+    }
+}
+
 async fn run(
     socket: &mut WebSocket,
     subscription: &mut Subscription,
     admission: &Admission,
     ttl: Duration,
+    encode: impl Fn(&Shared) -> Message,
 ) -> CloseReason {
     let mut heard_at = Instant::now();
     let mut pinged_at = Instant::now();
@@ -180,7 +193,7 @@ async fn run(
                 pinged_at = Instant::now();
                 Message::Ping(Bytes::new())
             }
-            Some(shared) = subscription.notices.recv() => socket::shared_text(&shared, || wire::message(shared.notice())),
+            Some(shared) = subscription.notices.recv() => encode(&shared),
         };
 
         if !admission.is_valid() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roo_discovery::registry::{Cause, Notice};
+use roo_discovery::registry::{Cause, Notice, Snapshot};
 use roo_discovery::{Instance, ServiceName, State};
 
 use crate::api::ApiError;
@@ -11,15 +11,19 @@ use crate::features::discovery::api::compat::check_service_count;
 use crate::features::discovery::api::compat::model::{Endpoint, SubscriberMessage};
 use crate::features::discovery::protocol::encode;
 
-/// The addresses of the instances that are up, sorted and unique.
-pub(super) fn endpoints<'a>(instances: impl Iterator<Item = &'a Arc<Instance>>) -> Vec<Endpoint> {
+/// The addresses of the instances that are up, sorted and unique. With `shown`, they are taken from that snapshot.
+pub(super) fn endpoints<'a>(
+    instances: impl Iterator<Item = &'a Arc<Instance>>,
+    shown: Option<&Snapshot>,
+) -> Vec<Endpoint> {
+    let address = |instance: &Instance| shown.map_or_else(|| instance.address.clone(), |it| it.address_of(instance));
     let up = instances.filter(|instance| instance.state == State::Up);
-    let addresses: BTreeSet<_> = up.map(|instance| &instance.address).collect();
+    let addresses: BTreeSet<_> = up.map(|instance| address(instance)).collect();
     addresses.into_iter().map(|address| Endpoint { ip: address.host.to_string(), port: address.port }).collect()
 }
 
-/// The message for a subscriber.
-pub(super) fn message(notice: &Notice) -> String {
+/// The message for a subscriber. `shown` is the subscriber's own snapshot, if it gets other addresses than the notice has.
+pub(super) fn message(notice: &Notice, shown: Option<&Snapshot>) -> String {
     let message = match notice {
         Notice::Service { gone, name, instances, .. } => {
             let kind = match gone {
@@ -32,7 +36,7 @@ pub(super) fn message(notice: &Notice) -> String {
                 event_type: kind,
                 r#type: kind,
                 service: name,
-                services: endpoints(instances.iter()),
+                services: endpoints(instances.iter(), shown),
             }
         }
         Notice::Event(event) => {

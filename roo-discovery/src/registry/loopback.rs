@@ -1,0 +1,109 @@
+//! Replaces a host's loopback address for callers on other machines.
+//!
+//! A node without peers knows itself only as `127.0.0.1`, and so does an agent that connects over loopback. That address is
+//! right for the node's proxy and for local programs, because the host's services may listen on loopback only. But a Prometheus
+//! on another machine would scrape itself. So the records keep the address, and each answer depends on its caller.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+
+use super::{Registry, Snapshot};
+use crate::{HostRecord, Record};
+
+/// Documentation addresses (RFC 5737, RFC 3849), for which only a default route exists.
+const UNROUTED_V4: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 0);
+const UNROUTED_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 0);
+
+impl Registry {
+    /// All records, as a caller at this address needs them.
+    pub fn snapshot_for(&self, caller: IpAddr) -> Snapshot {
+        let mut snapshot = self.snapshot();
+        if !self.hides_loopback_from(caller) {
+            return snapshot;
+        }
+
+        let hosts: Vec<_> =
+            snapshot.loopback_hosts().map(|host| without_loopback(host, default_route_address)).collect();
+        for host in hosts {
+            for instance in host.instances() {
+                let record = Record::from(instance);
+                snapshot.set(&record.id(), Some(record), true);
+            }
+            let record = Record::from(host);
+            snapshot.set(&record.id(), Some(record), false);
+        }
+        snapshot
+    }
+
+    /// One record, as a caller at this address needs it.
+    pub fn record_for(&self, caller: IpAddr, record: Record) -> Record {
+        match &record {
+            Record::Host(host) if host.is_on_loopback() && self.hides_loopback_from(caller) => {
+                without_loopback(host, default_route_address).into()
+            }
+            _ => record,
+        }
+    }
+
+    /// Whether a caller at this address gets other records than the registry has.
+    pub fn hides_loopback_from(&self, caller: IpAddr) -> bool {
+        !caller.to_canonical().is_loopback()
+            && self.0.snapshots.borrow().loopback_hosts().next().is_some()
+            && self.is_cluster_on_this_machine()
+    }
+
+    /// In a cluster of several machines, a loopback address may stand for any of them, so it cannot be replaced.
+    fn is_cluster_on_this_machine(&self) -> bool {
+        let own_address = match &self.0.cluster {
+            Some(cluster) => cluster.store.address(),
+            None => self.0.state.lock().link.as_ref().and_then(|link| link.local_address),
+        };
+        own_address.is_some_and(|address| address.to_canonical().is_loopback())
+    }
+}
+
+/// The host with the address that its labels or its name give, or else with the machine's address.
+fn without_loopback(host: &HostRecord, machine_address: impl FnOnce() -> Option<IpAddr>) -> HostRecord {
+    let mut host = HostRecord { address: None, ..host.clone() };
+    if host.ip().is_none() {
+        host.address = machine_address();
+    }
+    host
+}
+
+/// The source address of the default route. Connecting a UDP socket only consults the routing table, and sends nothing.
+fn default_route_address() -> Option<IpAddr> {
+    let source = |any: IpAddr, target: IpAddr| {
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect((target, 9)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    source(Ipv4Addr::UNSPECIFIED.into(), UNROUTED_V4.into())
+        .or_else(|| source(Ipv6Addr::UNSPECIFIED.into(), UNROUTED_V6.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::{Labels, Source};
+
+    #[test]
+    fn labels_come_before_the_default_route_and_the_name_comes_last() {
+        for (labels, machine_address, expected) in [
+            (&["ip:127.0.0.1", "public_ip4:192.0.2.1"][..], Some("10.0.0.1"), "127.0.0.1:25"),
+            (&["public_ip4:192.0.2.1"], Some("10.0.0.1"), "192.0.2.1:25"),
+            (&[], Some("10.0.0.1"), "10.0.0.1:25"),
+            (&[], None, "web1:25"),
+        ] {
+            let labels = labels.iter().chain(&["service:smtp:25"]).map(|label| label.parse().unwrap());
+            let host = HostRecord {
+                name: "web1".parse().unwrap(),
+                labels: Labels::try_new(labels).unwrap(),
+                address: Some(Ipv4Addr::LOCALHOST.into()),
+                source: Source::lobby(),
+            };
+            let shown = without_loopback(&host, || machine_address.map(|address| address.parse().unwrap()));
+            assert_eq!(shown.instances()[0].address.to_string(), expected);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The address of a node without peers, for callers on its own machine and on others.
+
+use std::net::SocketAddr;
+
+use http::Method;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::process::Command;
+
+use super::{Agent, Client};
+use crate::docker::daemon::isolated;
+use crate::lobby::dns::{listener, wait_for_records};
+use crate::support::api::Api;
+use crate::support::cluster::Start;
+use crate::support::context::Context;
+use crate::support::wait::until;
+use crate::support::{Result, ensure};
+
+const MACHINE: &str = "10.0.1.1";
+const NETWORK: &str =
+    "PATH=$PATH:/usr/sbin:/sbin; ip link add eth0 up type veth peer name eth1 && ip link set eth1 up &&
+    ip address add 10.0.1.1/24 dev eth0 && ip route add default via 10.0.1.254";
+
+/// The same API through a relay, so that its callers do not come from loopback.
+async fn from_elsewhere(api: &Api) -> Result<Api> {
+    let relay = TcpListener::bind((MACHINE, 0)).await?;
+    let address = relay.local_addr()?;
+    let target = api.address;
+    tokio::spawn(async move {
+        while let Ok((mut caller, _)) = relay.accept().await {
+            tokio::spawn(async move {
+                let socket = TcpSocket::new_v4()?;
+                socket.bind(SocketAddr::new(address.ip(), 0))?;
+                tokio::io::copy_bidirectional(&mut caller, &mut socket.connect(target).await?).await
+            });
+        }
+    });
+    Ok(Api { address, token: None })
+}
+
+/// Waits until each path names the host by this address, and by no other.
+async fn wait_for_address(api: &Api, paths: &[&str], expected: &str) -> Result<()> {
+    let other = if expected == MACHINE { "127.0.0.1" } else { MACHINE };
+    for path in paths {
+        until(&format!("{path} has {expected}"), async || {
+            let text = api.get(path).await?.text();
+            ensure!(text.contains(expected) && !text.contains(other), "{text}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_callers_on_loopback_get_the_loopback_address() -> Result<()> {
+    isolated(async {
+        ensure!(Command::new("sh").args(["-c", NETWORK]).status().await?.success());
+        let context = Context::new();
+        let flags = ["--hostname", "web1", "--labels", "prometheus:node,service:smtp:25", "--dns-listen", "0.0.0.0:0"];
+        let node = Start::new(&context, "node").args(flags).spawn().await?;
+        node.ready().await?;
+        let remote = from_elsewhere(&node.api).await?;
+
+        let paths = ["/roo/v1/services/smtp", "/roo/v1/sd/prometheus", "/etcd/services/smtp", "/registry/list"];
+        wait_for_address(&node.api, &paths, "127.0.0.1").await?;
+        wait_for_address(&remote, &paths, MACHINE).await?;
+
+        let port = listener(&node.process).await?.port();
+        for address in ["127.0.0.1", MACHINE] {
+            for name in ["smtp.service.roo", "web1.node.roo"] {
+                wait_for_records(SocketAddr::new(address.parse()?, port), name, &[address]).await?;
+            }
+        }
+
+        let remote_agent = Agent::start(&context, "far", &["--join", &remote.address.to_string()]).await?;
+        wait_for_address(&remote_agent.api, &paths[1..], MACHINE).await?;
+        let local_agent = Agent::start(&context, "near", &["--join", &node.api.address.to_string()]).await?;
+        wait_for_address(&local_agent.api, &paths[1..], "127.0.0.1").await?;
+        wait_for_address(&from_elsewhere(&local_agent.api).await?, &paths[1..], MACHINE).await?;
+
+        let mut local_subscriber = Client::open(&node.api, "/etcd/monitor?monitor=imap").await?;
+        let mut remote_subscriber = Client::open(&remote, "/etcd/monitor?monitor=imap").await?;
+        ensure!(node.api.call(Method::POST, "/v1/labels", "service:imap:143").await?.status == 200);
+        for (subscriber, address) in [(&mut local_subscriber, "127.0.0.1"), (&mut remote_subscriber, MACHINE)] {
+            let message = subscriber.next().await?;
+            ensure!(message["body"]["services"][0]["ip"] == address, "{message}");
+        }
+        wait_for_address(&remote_agent.api, &["/etcd/services/imap"], MACHINE).await?;
+
+        ensure!(node.api.call(Method::POST, "/v1/labels", "ip:127.0.0.1").await?.status == 200);
+        wait_for_address(&remote, &paths, "127.0.0.1").await
+    })
+    .await
+}
