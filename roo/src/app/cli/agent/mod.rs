@@ -20,13 +20,13 @@ pub(crate) struct Args {
     /// API addresses of the cluster's nodes (comma-separated); https:// for TLS [default: none, no cluster]
     #[arg(long, env = "ROO_JOIN", hide_env_values = true, value_name = "ADDRS")]
     join: Option<String>,
-    /// The token for the cluster's API [env: ROO_TOKEN, ROO_TOKEN_FILE]
+    /// The token for the cluster's API; needed to register if the cluster has a secret [env: ROO_TOKEN, ROO_TOKEN_FILE]
     #[arg(long, value_name = "TEXT")]
     token: Option<String>,
     /// Trust the CA certificates in this file, as printed by `roo ca api`
     #[arg(long, env = "ROO_CA_FILE", hide_env_values = true, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Listener for the discovery APIs, or `off` [default: 127.0.0.1:1313]
+    /// Listener for the discovery APIs, or `off`; a port alone means loopback [default: 127.0.0.1:1313]
     #[arg(long, env = "ROO_LISTEN", hide_env_values = true, value_name = "ADDR")]
     listen: Option<String>,
     /// The token that callers of this agent must send [default: none]
