@@ -38,8 +38,7 @@ fn read(description: Description, names: &BTreeSet<String>, problems: &mut Vec<P
     }
     problems.append(&mut read.problems);
     if let Some(stack) = stack {
-        let targets = read.routes.iter_mut().flat_map(|route| &mut route.to);
-        targets.for_each(|target| target.expand(&stack, names));
+        read.routes.iter_mut().for_each(|route| route.expand(&stack, names));
     }
     let port = service_port::settle(&name, &mut read, &ports);
     routers::attribute(

@@ -6,10 +6,15 @@
 use std::collections::BTreeSet;
 
 use roo_proxy::{Destination, DestinationError};
+use serde_json::{Value, json};
 use url::Url;
 
 use super::Fault;
-use crate::snapshot::{Service, Target};
+use super::reader::parse_target;
+use crate::snapshot::{LabelRoute, Service, SettingValue, Target};
+
+/// The field of a route's standby.
+const STANDBY: &str = "standby";
 
 impl Target {
     /// The name of the service that its host may stand for, in lower case.
@@ -64,13 +69,62 @@ impl Target {
     }
 }
 
+impl LabelRoute {
+    /// The destinations of its standby.
+    fn standby(&self) -> Vec<Target> {
+        let settings = self.settings.iter().filter(|setting| setting.field == STANDBY);
+        settings.flat_map(|setting| targets_in(&setting.value)).collect()
+    }
+
+    /// Applies [`Target::expand`] to all its destinations.
+    pub(crate) fn expand(&mut self, stack: &str, services: &BTreeSet<String>) {
+        let mut standby = self.standby();
+        self.to.iter_mut().chain(&mut standby).for_each(|target| target.expand(stack, services));
+        if let Some(setting) = self.settings.iter_mut().find(|setting| setting.field == STANDBY) {
+            setting.value = list_setting(&standby);
+        }
+    }
+}
+
+/// Reads a list such as `app:8080, http://other 10` for a route of this transport.
+pub(super) fn parse_list(text: &str, transport: &str) -> Result<Vec<Target>, Fault> {
+    let parse = |item: &str| match transport {
+        "http" => parse_target(item),
+        _ if item.contains("://") => parse_target(item),
+        _ => parse_target(&format!("{transport}://{item}")),
+    };
+    text.split(',').map(str::trim).map(parse).collect()
+}
+
+/// The value of a field that lists these destinations.
+pub(super) fn list_setting(targets: &[Target]) -> SettingValue {
+    let item = |target: &Target| match target.weight {
+        None => json!(target.url),
+        Some(weight) => json!({ "url": target.url, "weight": weight }),
+    };
+    SettingValue::Json(targets.iter().map(item).collect::<Value>().to_string())
+}
+
+/// The reverse of [`list_setting`].
+fn targets_in(value: &SettingValue) -> Vec<Target> {
+    let target = |item: &Value| {
+        let url = item.get("url").unwrap_or(item).as_str()?;
+        Some(Target { url: url.to_owned(), weight: item["weight"].as_u64() })
+    };
+    value.reveal().as_array().into_iter().flatten().filter_map(target).collect()
+}
+
 /// The services that routes lead to or that ask to be registered, in lower case; names among them that are none.
 #[must_use]
 pub fn led_to(services: &[Service]) -> BTreeSet<String> {
-    let targets = services.iter().flat_map(|service| &service.routes).flat_map(|route| &route.to);
+    let routes = services.iter().flat_map(|service| &service.routes);
+    let targets = routes.flat_map(|route| route.to.iter().cloned().chain(route.standby()));
     let registered =
         services.iter().filter(|service| service.label_metadata().next().is_some() || service.scale.is_some());
-    targets.filter_map(Target::service).chain(registered.map(|service| service.name.to_ascii_lowercase())).collect()
+    targets
+        .filter_map(|target| target.service())
+        .chain(registered.map(|service| service.name.to_ascii_lowercase()))
+        .collect()
 }
 
 fn service_of(host: &str) -> &str {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::label_set::Sheet;
 use super::native::Group;
 use super::table::{Row, row};
-use super::{Fault, guards};
+use super::{Fault, destination, guards};
 use crate::parse_bool;
 use crate::snapshot::{Secret, Setting, SettingValue};
 
@@ -112,6 +112,7 @@ pub(super) fn parse(label: &FieldLabel, member: &str, text: &str) -> Result<(&'s
             items if items.is_empty() && guards::may_restrict(label.row.label) => return Err(Fault::Empty),
             items => SettingValue::List(items),
         },
+        Kind::Destinations => destination::list_setting(&destination::parse_list(text, label.transport)?),
         Kind::Users => SettingValue::List(parse_users(text)?),
         Kind::Map | Kind::MultiMap | Kind::Conditions => SettingValue::Json(json!({ member: text }).to_string()),
         Kind::Object | Kind::Matches => match field.keyword() {

@@ -78,7 +78,7 @@ impl Control {
     pub fn unhealthy_addresses(&self) -> BTreeSet<SocketAddr> {
         let routes = Arc::clone(&self.0.routes.load());
         let dispatched = self.0.dispatch.entries();
-        let routed = routes.entries().map(|entry| (entry, entry.may_connect()));
+        let routed = routes.entries_and_standbys().map(|entry| (entry, entry.may_connect()));
         let now = Instant::now();
 
         let mut addresses = BTreeSet::new();

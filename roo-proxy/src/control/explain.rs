@@ -1,6 +1,7 @@
 //! What would become of a request right now, and why. Asking changes nothing for requests.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -136,7 +137,20 @@ impl Control {
 pub(super) async fn forwarding(shared: &Shared, entry: &Entry) -> Forwarding {
     let (route, timeouts) = (&entry.route, &shared.config.timeouts);
     let connect_timeout = route.connect_timeout.unwrap_or(timeouts.connect);
-    let group = group(shared, entry, Instant::now() + connect_timeout).await;
+    let deadline = Instant::now() + connect_timeout;
+    let group = group(shared, entry, deadline).await;
+
+    let instances = match &entry.standby {
+        None => views(&entry.upstreams, &group, true, Instant::now()),
+        Some(standby) => {
+            let standby_group = self::group(shared, standby, deadline).await;
+            let is_in_use = !group.has_available() && standby_group.has_available() && !is_asleep(shared, entry);
+            let own = views(&entry.upstreams, &group, !is_in_use, Instant::now());
+            let others = views(&standby.upstreams, &standby_group, is_in_use, Instant::now());
+            own.into_iter().chain(others.into_iter().map(|view| of_standby(view, is_in_use))).collect()
+        }
+    };
+
     Forwarding {
         origin: entry.origin.to_string(),
         rule: rule(entry.key.as_ref().map(|key| &key.origin)),
@@ -144,7 +158,22 @@ pub(super) async fn forwarding(shared: &Shared, entry: &Entry) -> Forwarding {
         connect_timeout,
         response_timeout: route.response_timeout.unwrap_or(timeouts.response),
         ejection: route.ejection.clone(),
-        instances: views(&entry.upstreams, &group, Instant::now()),
+        instances,
+    }
+}
+
+/// Whether a request would wake a scaled service of the route.
+fn is_asleep(shared: &Shared, entry: &Entry) -> bool {
+    let scaled = shared.scaled.by_name.load();
+    let mut services = entry.upstreams.list.iter().filter_map(|upstream| scaled.get(upstream.service()?));
+    services.any(|service| service.is_held.load(Relaxed) && !service.settings.load().has_failed)
+}
+
+fn of_standby(view: InstanceView, is_in_use: bool) -> InstanceView {
+    InstanceView {
+        percent: if is_in_use { view.percent } else { 0.0 },
+        why: if view.why.is_empty() { "standby".to_owned() } else { format!("standby; {}", view.why) },
+        ..view
     }
 }
 
@@ -204,9 +233,11 @@ impl Sources for Known<'_> {
     }
 }
 
-fn views(upstreams: &Upstreams, group: &Group, now: Instant) -> Vec<InstanceView> {
+/// `is_serving`: whether the next request goes to this group.
+fn views(upstreams: &Upstreams, group: &Group, is_serving: bool, now: Instant) -> Vec<InstanceView> {
     let picked = group.expected(upstreams.balance, upstreams.turn(), |member| !member.instance.progress.is_stalled());
-    let picked = picked.or_else(|| group.expected(upstreams.balance, upstreams.turn(), |_| true));
+    let picked =
+        picked.or_else(|| group.expected(upstreams.balance, upstreams.turn(), |_| true)).filter(|_| is_serving);
     let total: f64 = group.members.iter().map(|member| f64::from(member.share)).sum();
     let mut views = Vec::new();
     for upstream in &upstreams.list {

@@ -48,23 +48,26 @@ impl Control {
     /// The rules with an unhealthy instance or without any, each with whether it has no healthy one. Leaves out those that
     /// are scaled on demand, and resolves no names of routes that had no request.
     pub fn unhealthy_routes(&self) -> Vec<(Arc<str>, bool)> {
-        let (routes, services) = (Arc::clone(&self.0.routes.load()), Arc::clone(&self.0.services.load()));
-        let has_no_endpoint = |upstream: &Arc<Upstream>| match &upstream.destination.host {
-            DestinationHost::Service(name) => services.endpoints(name).is_empty(),
-            _ => false,
-        };
-        let unhealthy = |entry: &Arc<Entry>| {
-            let is_down = match entry.upstreams.group().clone() {
-                None => entry.upstreams.list.iter().all(has_no_endpoint).then_some(true)?,
-                // Renewing the group would keep the DNS refreshes of an idle route running.
-                Some(group) if group.has_names() && failure(&group).is_none() => return None,
-                Some(_) => failure(&renewed(&self.0, entry))?,
-            };
-            (!self.is_scaled(entry)).then(|| (entry.origin.clone(), is_down))
-        };
+        let routes = Arc::clone(&self.0.routes.load());
+        let unhealthy = |entry: &Arc<Entry>| Some((entry.origin.clone(), self.failure_of(entry)?));
         let forwards =
             |entry: &&Arc<Entry>| !entry.upstreams.list.is_empty() && entry.route.settings().closed.is_none();
         routes.entries().filter(forwards).filter_map(unhealthy).collect()
+    }
+
+    /// `None` if all instances of the entry are healthy, or are scaled on demand; otherwise whether none is healthy.
+    pub(super) fn failure_of(&self, entry: &Entry) -> Option<bool> {
+        let has_no_endpoint = |upstream: &Arc<Upstream>| match &upstream.destination.host {
+            DestinationHost::Service(name) => self.0.services.load().endpoints(name).is_empty(),
+            _ => false,
+        };
+        let is_down = match entry.upstreams.group().clone() {
+            None => entry.upstreams.list.iter().all(has_no_endpoint).then_some(true)?,
+            // Renewing the group would keep the DNS refreshes of an idle route running.
+            Some(group) if group.has_names() && failure(&group).is_none() => return None,
+            Some(_) => failure(&renewed(&self.0, entry))?,
+        };
+        (!self.is_scaled(entry)).then_some(is_down)
     }
 
     /// The rules with an instance that has responded to a request, passed a health check, or accepts connections again.

@@ -76,7 +76,7 @@ impl Control {
         }
         let (mut views, now) = (Vec::new(), Instant::now());
         let dispatched = self.0.dispatch.entries();
-        for entry in self.0.routes.load().entries().chain(&dispatched) {
+        for entry in self.0.routes.load().entries_and_standbys().chain(&dispatched) {
             for member in entry.upstreams.group().iter().flat_map(|group| &group.members) {
                 if views.len() < limit {
                     views.push(UpstreamDetails {

@@ -20,19 +20,25 @@ impl Control {
     /// For a rule without any instance, it has the name that leads to none.
     /// `is_in_container`: the loopback of this process is not that of its machine.
     pub fn instance_errors(&self, is_in_container: bool) -> Vec<(Arc<str>, String, String)> {
-        let (routes, now) = (Arc::clone(&self.0.routes.load()), Instant::now());
-        let services = self.0.services.load();
+        let routes = Arc::clone(&self.0.routes.load());
         let first = |entry: &Arc<Entry>| {
-            let group = entry.upstreams.group().clone();
-            let Some(group) = group.as_ref().filter(|group| !group.members.is_empty()) else {
-                let (error, fix) = without_instance(entry, group.as_deref(), &services)?;
-                return Some((entry.origin.clone(), error, fix.to_owned()));
-            };
-            let (member, error) = group.members.iter().find_map(|member| Some((member, error(member, now)?)))?;
-            let cause = error.describe(&member.instance.address);
-            Some((entry.origin.clone(), cause, error.fix(member, is_in_container)))
+            let (cause, fix) = self.first_instance_error(entry, is_in_container)?;
+            Some((entry.origin.clone(), cause, fix))
         };
         routes.entries().filter_map(first).collect()
+    }
+
+    /// The cause and the fix for one entry.
+    pub(super) fn first_instance_error(&self, entry: &Entry, is_in_container: bool) -> Option<(String, String)> {
+        let group = entry.upstreams.group().clone();
+        let Some(group) = group.as_ref().filter(|group| !group.members.is_empty()) else {
+            let (error, fix) = without_instance(entry, group.as_deref(), &self.0.services.load())?;
+            return Some((error, fix.to_owned()));
+        };
+
+        let now = Instant::now();
+        let (member, error) = group.members.iter().find_map(|member| Some((member, error(member, now)?)))?;
+        Some((error.describe(&member.instance.address), error.fix(member, is_in_container)))
     }
 }
 

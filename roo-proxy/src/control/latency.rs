@@ -27,7 +27,7 @@ impl Control {
     pub fn latencies(&self) -> BTreeMap<(String, String), InstanceLatency> {
         let (routes, dispatched) = (self.0.routes.load(), self.0.dispatch.entries());
         let mut all = BTreeMap::new();
-        for entry in routes.entries().chain(&dispatched) {
+        for entry in routes.entries_and_standbys().chain(&dispatched) {
             let group = entry.upstreams.group();
             for (key, latency) in group.iter().flat_map(|group| &group.members).filter_map(measured) {
                 all.entry(key)

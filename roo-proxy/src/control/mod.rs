@@ -26,6 +26,7 @@ mod scaling;
 mod serving;
 mod sessions;
 mod spans;
+pub(crate) mod standby;
 pub(crate) mod streams;
 
 use std::fmt;

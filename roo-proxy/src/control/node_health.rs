@@ -35,7 +35,7 @@ impl Control {
     /// `None` if no route needs an upstream, or the Unix socket of one exists.
     fn upstream_addresses(&self) -> Option<HashSet<SocketAddr>> {
         let (routes, mut addresses) = (self.0.routes.load(), None::<HashSet<_>>);
-        for entry in routes.entries().filter(|entry| !entry.upstreams.list.is_empty()) {
+        for entry in routes.entries_and_standbys().filter(|entry| !entry.upstreams.list.is_empty()) {
             let group = renewed(&self.0, entry);
             if group.members.is_empty() && !self.is_scaled(entry) {
                 addresses.get_or_insert_default();

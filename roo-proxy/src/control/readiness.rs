@@ -86,8 +86,9 @@ impl Control {
     async fn connect(&self, scope: ProbeScope, is_selected: impl Fn(&Entry) -> bool) {
         // An application is expected to be down during maintenance.
         let is_served = |entry: &Entry| entry.may_connect() && entry.route.settings().maintenance.is_none();
+        let routes = Arc::clone(&self.0.routes.load());
         let entries: Vec<Arc<Entry>> =
-            self.0.routes.load().entries().filter(|entry| is_served(entry) && is_selected(entry)).cloned().collect();
+            routes.entries_and_standbys().filter(|entry| is_served(entry) && is_selected(entry)).cloned().collect();
         if !entries.is_empty() {
             let (done, end) = oneshot::channel();
             self.0.probes.send(ProbeRequest::Connect(entries, scope, done));

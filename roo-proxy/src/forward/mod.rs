@@ -17,6 +17,7 @@ mod send;
 #[cfg(test)]
 mod simulation_test;
 mod slow;
+mod standby;
 pub(crate) mod stream;
 pub(crate) mod subrequest;
 mod tunnel;

@@ -280,7 +280,7 @@ pub(crate) fn no_instance(entry: &Entry) -> Failure {
 }
 
 #[inline(always)]
-fn current_group(worker: &Worker, entry: &Entry) -> Guard<Option<Arc<Group>>> {
+pub(super) fn current_group(worker: &Worker, entry: &Entry) -> Guard<Option<Arc<Group>>> {
     let group = entry.upstreams.group();
     if group.as_deref().is_some_and(|group| group.is_current(|| worker.shared.services.load().generation())) {
         return group;

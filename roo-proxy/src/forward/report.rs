@@ -43,7 +43,7 @@ pub(crate) fn body_failed(entry: &Entry, connection: &mut Connection, cause: Cau
         && request.fail(cause)
         && is_blamed
     {
-        instance_failed(entry, &request.0, Chosen::Turn, cause);
+        instance_failed(entry.owner_of(&request.0.upstream), &request.0, Chosen::Turn, cause);
     }
 }
 

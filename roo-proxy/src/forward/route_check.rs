@@ -113,6 +113,7 @@ async fn index_script(worker: &Worker, entry: &Entry) -> Option<Script> {
 
 /// Any of the instances that visitors get: an ejected instance only if all are ejected.
 fn choose_instance(worker: &Worker, entry: &Entry) -> Option<Arc<Instance>> {
+    let entry = super::standby::serving(worker, entry);
     pick::renew(worker, entry);
     let group = entry.upstreams.group();
     let members = group.iter().flat_map(|group| &group.members).filter(|member| member.takes());

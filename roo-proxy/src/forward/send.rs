@@ -7,6 +7,7 @@
 //! | attempt | [`connection`], [`http2`], [`upgrade`], [`fastcgi`], [`attempt`] | gets a connection and exchanges the heads |
 //! | retry | [`retry`] | decides what follows a failed attempt |
 //!
+//! [`failover`] moves the request to the route's standby and back.
 //! [`outcome`] reports each attempt to the passive health checks, and [`blocked`] watches new connections. The caller buffers
 //! the body first.
 //!
@@ -18,6 +19,7 @@
 mod attempt;
 mod blocked;
 mod connection;
+mod failover;
 mod fastcgi;
 mod http2;
 mod outcome;
@@ -36,6 +38,7 @@ use tokio::time::Instant;
 
 use super::pick::{self, Criteria, PickError, Picked};
 use super::request::Outgoing;
+use super::standby;
 use super::upload::{Body, Downstream};
 use crate::message::failure::Failure;
 use crate::router::Entry;
@@ -74,6 +77,7 @@ pub(crate) async fn send<D: Downstream>(
     let mut sending = Sending {
         outgoing,
         worker,
+        route: routed.entry,
         entry: routed.entry,
         is_rerouted: routed.has_changed,
         body,
@@ -87,9 +91,11 @@ pub(crate) async fn send<D: Downstream>(
         is_repeat: false,
         all_out: true,
         error_status: None,
+        rounds: 0,
     };
     let mut picked = 'first: {
-        if let Ok(picked) = sending.pick(false)
+        if (routed.entry.standby.is_none() || standby::has_instance(worker, routed.entry))
+            && let Ok(picked) = sending.pick(false)
             && picked.chosen != Chosen::Panic
         {
             break 'first picked;
@@ -136,6 +142,8 @@ enum Missed {
 struct Sending<'a> {
     outgoing: &'a Outgoing<'a>,
     worker: &'a Rc<Worker>,
+    route: &'a Entry,
+    /// The entry whose instances get the request: `route` or its standby.
     entry: &'a Entry,
     is_rerouted: &'a dyn Fn() -> bool,
     /// The body, between attempts.
@@ -158,6 +166,8 @@ struct Sending<'a> {
     all_out: bool,
     /// The 5xx of the last attempt.
     error_status: Option<u16>,
+    /// See [`standby::ROUNDS_MAX`].
+    rounds: u8,
 }
 
 #[inline(always)]

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::connect::open_within;
 use super::pick::{self, Criteria, Picked};
 use super::report::{instance_failed, log_connect_error, record_connect_error};
+use super::standby;
 use crate::codec::proxy_protocol::Ends;
 use crate::message::failure::Failure;
 use crate::net::descriptors::outside_reserve;
@@ -25,6 +26,7 @@ use crate::upstream::instance::{Cause, Instance};
 use crate::upstream::{TRIES, address_filter};
 use crate::worker::Worker;
 use crate::worker::admission::rules::ClientRule;
+use crate::worker::client::boxed;
 
 /// Between attempts while a task is starting or being replaced.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,9 +40,11 @@ pub(crate) async fn connect(
 ) -> Result<(UpstreamStream, Picked), Failure> {
     let began = Instant::now();
     let mut successor: Option<Arc<Entry>> = None;
+    let mut rounds = 0;
     loop {
         successor = follow_route(worker, successor.as_deref().unwrap_or(entry), ends.source.ip())?.or(successor);
-        let entry: &Entry = successor.as_deref().unwrap_or(entry);
+        let route: &Entry = successor.as_deref().unwrap_or(entry);
+        let entry = choose_side(worker, route).await;
         let may_hold = || {
             let now = Instant::now();
             entry.upstreams.is_changing(now) && now - began < pick::hold_timeout(worker, entry)
@@ -49,14 +53,32 @@ pub(crate) async fn connect(
         // A refusal may be handled only after the task has started.
         let awaited_start = may_hold();
         let failure = match try_instances(worker, entry, ends).await {
-            Ok(Some(connected)) => return Ok(connected),
+            Ok(Some((stream, picked))) => return Ok((stream, standby::keep_awake(worker, entry, picked))),
             Ok(None) => continue,
             Err(failure) => failure,
         };
+
+        // With a standby, the connection fails only after every instance of both sides has refused.
+        if route.standby.is_some()
+            && rounds < standby::ROUNDS_MAX
+            && standby::has_instance(worker, choose_side(worker, route).await)
+        {
+            rounds += 1;
+            continue;
+        }
+
         let awaits_registration = failure == Failure::NoUpstream && pick::awaits_registration(worker, entry);
         let may_wait = failure != Failure::Forbidden && (awaited_start || awaits_registration || may_hold());
         let Some(_waiting) = may_wait.then(|| entry.upstreams.wait()).flatten() else { return Err(failure) };
         tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// The entry whose instances get the connection: `route` or its standby.
+async fn choose_side<'a>(worker: &Worker, route: &'a Entry) -> &'a Entry {
+    match route.standby {
+        Some(_) => boxed(|| standby::choose(worker, route, deadline(worker, route))).await,
+        None => route,
     }
 }
 
@@ -145,6 +167,7 @@ pub(crate) async fn connect_udp(worker: &Rc<Worker>, entry: &Entry) -> Result<(U
 
 /// Whether the instance still takes traffic for the route.
 pub(crate) fn is_in_rotation(worker: &Worker, entry: &Entry, picked: &Picked) -> bool {
+    let entry = entry.owner_of(&picked.instance().upstream);
     pick::renew(worker, entry);
     let group = entry.upstreams.group();
     let mut members = group.iter().flat_map(|group| &group.members);

@@ -1,7 +1,6 @@
 //! Counts the use of scaled services, and holds requests and connections until one has an instance.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::pick;
 use crate::router::Entry;
+pub(crate) use crate::upstream::scaled::UsageGuard;
 use crate::upstream::scaled::{RouteServices, ServiceState};
 use crate::worker::Worker;
 
@@ -29,26 +29,10 @@ pub(crate) enum WakeError {
     Stopping,
 }
 
-/// Adds one to a counter of each scaled service of a route, until it is dropped.
-pub(crate) struct UsageGuard {
-    found: Arc<RouteServices>,
-    counter: fn(&ServiceState) -> &AtomicU64,
-}
-
-impl UsageGuard {
-    fn new(found: Arc<RouteServices>, counter: fn(&ServiceState) -> &AtomicU64) -> UsageGuard {
-        for service in &found.services {
-            counter(service).fetch_add(1, SeqCst);
-        }
-        UsageGuard { found, counter }
-    }
-}
-
-impl Drop for UsageGuard {
-    fn drop(&mut self) {
-        for service in &self.found.services {
-            (self.counter)(service).fetch_sub(1, SeqCst);
-        }
+impl WakeError {
+    /// Whether the request goes on, since the route's standby may serve it.
+    pub(crate) fn yields_to_standby(&self, entry: &Entry) -> bool {
+        matches!(self, WakeError::NotStarted { .. }) && entry.standby.is_some()
     }
 }
 

@@ -48,6 +48,7 @@ statuses! {
     Status = "bypass", "status", "fwd=miss; detail=status";
     Stream = "bypass", "stream", "fwd=miss; detail=stream";
     TooLarge = "bypass", "too-large", "fwd=miss; detail=too-large";
+    Standby = "bypass", "standby", "fwd=miss; detail=standby";
     Full = "bypass", "cache-full", "fwd=miss; detail=cache-full";
 }
 

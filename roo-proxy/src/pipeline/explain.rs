@@ -174,6 +174,10 @@ impl<'a> Explainer<'a> {
         if self.entry.route.access().is_public() {
             self.effect("auth", "none: the rule is open on purpose");
         }
+        if let Some(standby) = &self.entry.standby {
+            let urls: Vec<_> = standby.upstreams.list.iter().map(|upstream| &upstream.url).collect();
+            self.effect("standby", format!("requests go to {} while no other instance is available", listed(&urls)));
+        }
         if let Some(health) = &settings.health {
             let probe = match &health.probe {
                 HealthProbe::Http { path, .. } => format!("GET {path}"),

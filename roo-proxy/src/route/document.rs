@@ -17,7 +17,8 @@ use super::policy::{RegexBudget, Settings, rewrite};
 use super::stream::{self, StreamSettings, Transport};
 use super::view::{View, choice_view, view};
 use super::{
-    Balance, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, ca, fastcgi, json, parser, to,
+    Balance, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, Weighted, ca, fastcgi, json,
+    parser, standby, to,
 };
 use crate::codec::proxy_protocol::ProxyProtocol;
 use crate::fields::{self, Key, keys};
@@ -35,6 +36,8 @@ pub struct RouteDocument {
     files: Option<Arc<FileSource>>,
     files_root: Option<Arc<FileSource>>,
     is_fastcgi: bool,
+    /// The parsed form of the field, which `extension` has too.
+    standby: Option<Arc<[Weighted]>>,
     /// Set if it is closed because a setting that protects its whole origin is invalid.
     pub(super) closes_origin: bool,
 }
@@ -93,7 +96,7 @@ impl RouteDocument {
             all.set("to", Parsed::List(vec![files.to_string().into()]));
         }
         if self.is_fastcgi {
-            all.set("to", to::write(self, fastcgi::url_of));
+            all.set("to", to::write(&self.to, fastcgi::url_of));
         }
         all.to_json(fields::root())
     }
@@ -123,9 +126,19 @@ impl RouteDocument {
         self.to.iter().map(|to| self.url_of(&to.destination)).chain(self.files().map(ToString::to_string))
     }
 
+    /// The destinations that get requests while `to` has no available instance.
+    pub fn standby(&self) -> &[Weighted] {
+        self.standby.as_deref().unwrap_or_default()
+    }
+
+    /// All destinations that it may connect to: those of `to`, then those of `standby`.
+    pub fn destinations(&self) -> impl Iterator<Item = &Destination> {
+        self.to.iter().chain(self.standby()).map(|to| &to.destination)
+    }
+
     /// Its destinations, to compare them with those of another rule. A site or a directory counts as an upstream.
     pub(crate) fn upstreams(&self) -> impl Iterator<Item = &Destination> {
-        self.to.iter().map(|to| &to.destination).chain(self.file_source().map(|files| &files.as_upstream))
+        self.destinations().chain(self.file_source().map(|files| &files.as_upstream))
     }
 
     /// The site or directory in `to`, or else `files.root`.
@@ -245,11 +258,12 @@ impl RouteDocument {
         self.extension.added_to(self.route.settings().write())
     }
 
-    /// Only what is needed to reach its upstreams.
+    /// Only what is needed to reach the destinations of `to`. The standby is left out: a server that answers every path with
+    /// an apology must not approve the domains of `domains.ask`.
     pub(crate) fn without_policies(&self) -> RouteDocument {
         let route = Route { settings: None, client_tls: TlsPolicy::default(), ..self.route.clone() };
         let kept = Parsed::object([("fastcgi", self.extension.at("fastcgi").cloned().unwrap_or_default())]);
-        RouteDocument { route, extension: Extension::of(&kept, false), ..self.clone() }
+        RouteDocument { route, extension: Extension::of(&kept, false), standby: None, ..self.clone() }
     }
 
     /// This route with other conditions and policies.
@@ -263,6 +277,7 @@ impl RouteDocument {
             files: self.files.clone(),
             files_root: FileSource::root_of(tree),
             is_fastcgi: self.is_fastcgi,
+            standby: self.standby.clone(),
             closes_origin: self.closes_origin,
         })
     }
@@ -307,6 +322,7 @@ impl RouteDocument {
         if to.is_none() && files.is_none() && !is_answered() {
             return Err(RouteError::Document { fault: r#""to" is missing: add "to": "http://service:80""#.to_owned() });
         }
+        let standby = standby::read(&root, transport, to.is_some())?;
         let files_root = FileSource::root_of(&parsed);
         if let (Some(files), Some(_)) = (&files, &files_root) {
             let fault = format!("is for a route to an upstream, and this one serves {files}: remove it");
@@ -329,12 +345,15 @@ impl RouteDocument {
         };
         let route = views().filter(|_| keys::fit(&parsed)).ok_or_else(view_mismatch)?;
         let is_fastcgi = fastcgi::is_in(&value["to"]);
+        let url_of = |to: &Destination| if is_fastcgi { fastcgi::url_of(to) } else { route.url_of(to) };
+        parsed.set(standby::FIELD, to::write(&standby, url_of));
         let route = RouteDocument {
             route,
             extension: Extension::of(&parsed, parsed["policies"].is_on()),
             files,
             files_root,
             is_fastcgi,
+            standby: (!standby.is_empty()).then(|| standby.into()),
             closes_origin: false,
         };
         if is_fastcgi {
@@ -362,7 +381,7 @@ impl Route {
     pub(super) fn write_all(&self) -> Parsed {
         let mut all = self.settings.as_ref().map_or_else(|| Parsed::object([]), |settings| settings.write());
         self.write().members().for_each(|(name, value)| all.set(name, value.clone()));
-        all.set("to", to::write(self, |destination| self.url_of(destination)));
+        all.set("to", to::write(&self.to, |destination| self.url_of(destination)));
         self.settings().stream.iter().for_each(|stream| stream.write(&mut all));
         all
     }

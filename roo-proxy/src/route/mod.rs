@@ -26,6 +26,7 @@ pub mod policy;
 pub(crate) mod protocol;
 mod rule;
 pub(crate) mod service_table;
+mod standby;
 pub(crate) mod stream;
 mod tls;
 mod to;

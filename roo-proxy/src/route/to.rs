@@ -8,7 +8,7 @@ use super::origin::parse_port;
 use super::parsed::Parsed;
 use super::stream::Transport;
 use super::view::View;
-use super::{Route, RouteError, Weighted, fastcgi};
+use super::{RouteError, Weighted, fastcgi};
 use crate::codec::limits::DESTINATIONS_MAX;
 use crate::parse::shortened;
 
@@ -23,7 +23,11 @@ pub(super) fn transport(to: &Value) -> Option<Transport> {
 }
 
 pub(super) fn read(input: &Input<'_>, transport: Option<Transport>) -> Result<Vec<Weighted>> {
-    let is_fastcgi = fastcgi::is_in(input.value);
+    read_as(input, transport, fastcgi::is_in(input.value))
+}
+
+/// As [`read`], for destinations whose protocol is known.
+pub(super) fn read_as(input: &Input<'_>, transport: Option<Transport>, is_fastcgi: bool) -> Result<Vec<Weighted>> {
     checked(input.list(usize::MAX, |entry| read_entry(entry, transport, is_fastcgi))?.concat())
 }
 
@@ -35,12 +39,12 @@ pub(super) fn parse(urls: &str, transport: Option<Transport>) -> Result<Vec<Weig
     checked(destinations(urls, None, transport, false)?)
 }
 
-pub(super) fn write(route: &Route, url_of: impl Fn(&Destination) -> String) -> Parsed {
+pub(super) fn write(destinations: &[Weighted], url_of: impl Fn(&Destination) -> String) -> Parsed {
     let entry = |to: &Weighted| match (url_of(&to.destination).into(), to.weight) {
         (url, None) => url,
         (url, weight) => Parsed::object([("url", url), ("weight", weight.write())]),
     };
-    if route.to.is_empty() { Parsed::Unset } else { Parsed::List(route.to.iter().map(entry).collect()) }
+    if destinations.is_empty() { Parsed::Unset } else { Parsed::List(destinations.iter().map(entry).collect()) }
 }
 
 fn read_entry(entry: &Input<'_>, transport: Option<Transport>, is_fastcgi: bool) -> Result<Vec<Weighted>> {
@@ -71,8 +75,12 @@ fn destinations(
         let read = |url| if is_fastcgi { fastcgi::destination(url) } else { destination(url, url) };
         return split_list(urls).into_iter().map(|url| read(url).map(weighted)).collect();
     };
-    let words = urls.split(|c: char| c == ',' || c == ';' || c.is_whitespace()).filter(|url| !url.is_empty());
-    words.map(|url| stream_destination(transport, url).map(weighted)).collect()
+    stream_words(urls).map(|url| stream_destination(transport, url).map(weighted)).collect()
+}
+
+/// The items of a list of TCP or UDP destinations.
+pub(super) fn stream_words(urls: &str) -> impl Iterator<Item = &str> {
+    urls.split(|c: char| c == ',' || c == ';' || c.is_whitespace()).filter(|url| !url.is_empty())
 }
 
 fn destination(url: &str, written: &str) -> Result<Destination> {

@@ -15,9 +15,9 @@ use crate::route::key::{PathPrefix, RuleKey};
 use crate::route::policy::Exceptions;
 use crate::route::{Route, RouteDocument};
 use crate::tls::Asked;
-use crate::upstream::Upstreams;
 use crate::upstream::affinity::{STICKY_PREFIX, stable_hash};
 use crate::upstream::options::Options;
+use crate::upstream::{Upstream, Upstreams};
 
 /// A route made ready for requests.
 pub(crate) struct Entry {
@@ -29,6 +29,8 @@ pub(crate) struct Entry {
     pub(crate) route: RouteDocument,
     /// Shared with the rules that are derived from it.
     pub(crate) upstreams: Arc<Upstreams>,
+    /// The same route with the destinations of `standby` as its upstreams. Only forwarding and probes use that entry.
+    pub(crate) standby: Option<Arc<Entry>>,
     /// What its clients' handshakes must bring, if that is anything special.
     pub(crate) asked: Option<Arc<Asked>>,
     /// Handshakes that wait for a certificate.
@@ -66,7 +68,32 @@ impl Entry {
             entry.open = previous.open.clone();
             entry.open_by_client = previous.open_by_client.clone();
         }
-        entry
+        let standby = Upstreams::of_standby(&entry.route, entry.origin.clone());
+        entry.with_standby(standby.map(Arc::new))
+    }
+
+    fn with_standby(self, upstreams: Option<Arc<Upstreams>>) -> Entry {
+        let standby = |upstreams| {
+            let entry = Entry::with_shared(self.origin.clone(), self.route.clone(), upstreams, None);
+            Arc::new(Entry { key: self.key.clone(), ..entry })
+        };
+        Entry { standby: upstreams.map(standby), ..self }
+    }
+
+    /// Whether it is the [`Entry::standby`] of another entry.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.upstreams.list.first().is_some_and(|upstream| upstream.is_standby())
+    }
+
+    /// The entry that has this destination of the route: this entry, or its standby.
+    pub(crate) fn owner_of(&self, upstream: &Upstream) -> &Entry {
+        self.standby.as_deref().filter(|_| upstream.is_standby()).unwrap_or(self)
+    }
+
+    /// The destination with this [`Upstream::route_place`].
+    pub(crate) fn destination(&self, route_place: usize) -> Option<&Arc<Upstream>> {
+        let own = &self.upstreams.list;
+        own.get(route_place).or_else(|| self.standby.as_ref()?.upstreams.list.get(route_place - own.len()))
     }
 
     /// Whether the route's host is a pattern, such as `*.example` or `*`.
@@ -86,7 +113,7 @@ impl Entry {
             // The application trusts the identity headers of the login, so a client without it must not set them.
             let own = identity_headers(&route);
             let all = identity_headers(&self.route).into_iter().chain(self.foreign_identity.iter().cloned());
-            Arc::new(Entry {
+            let derived = Entry {
                 foreign_identity: all.filter(|name| !own.contains(name)).collect(),
                 key: self.key.clone(),
                 lifted,
@@ -95,7 +122,8 @@ impl Entry {
                 open: self.open.clone(),
                 open_by_client: self.open_by_client.clone(),
                 ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
-            })
+            };
+            Arc::new(derived.with_standby(self.standby.as_ref().map(|standby| standby.upstreams.clone())))
         };
         let derived = derived.into_iter().map(derive).collect();
         Entry { derived, lifted, ..self }
@@ -151,6 +179,7 @@ impl Entry {
         Entry {
             id: ID.fetch_add(1, Ordering::Relaxed),
             upstreams,
+            standby: None,
             origin,
             asked,
             cleans_paths: route.get(keys::CLEAN_PATHS),
@@ -191,7 +220,10 @@ impl Entry {
 
     /// The route's metric handles, registered by its first request: most of many routes are quiet.
     pub(crate) fn measures(&self) -> &RouteMeasures {
-        self.measures.get_or_init(|| RouteMeasures::new(&self.origin))
+        self.measures.get_or_init(|| {
+            let measures = RouteMeasures::new(&self.origin);
+            if self.is_standby() { measures.without_up() } else { measures }
+        })
     }
 
     /// The cache's hits and requests, with those of its derived rules. `None` before the first request.
@@ -202,9 +234,16 @@ impl Entry {
 }
 
 impl super::RouteTable {
+    /// All entries that have instances of their own: each route, followed by its standby.
+    pub(crate) fn entries_and_standbys(&self) -> impl Iterator<Item = &Arc<Entry>> {
+        self.entries().flat_map(|entry| std::iter::once(entry).chain(&entry.standby))
+    }
+
     /// Whether the entry's rule was neither changed nor removed.
     pub(crate) fn is_current(&self, entry: &Entry) -> bool {
-        let has = |rule: &Arc<Entry>| rule.versions().any(|version| version.id == entry.id);
+        let is_same = |own: &Entry| own.id == entry.id;
+        let has =
+            |rule: &Arc<Entry>| rule.versions().any(|own| is_same(own) || own.standby.as_deref().is_some_and(is_same));
         entry.key.as_ref().is_none_or(|key| self.entry(key).is_some_and(has))
     }
 }

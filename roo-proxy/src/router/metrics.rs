@@ -107,6 +107,11 @@ impl RouteMeasures {
         }
     }
 
+    /// For a standby, whose instances the gauge of healthy instances does not count.
+    pub(super) fn without_up(self) -> RouteMeasures {
+        RouteMeasures { up: Gauge::noop(), ..self }
+    }
+
     /// Handles that record nothing.
     pub(super) fn none() -> RouteMeasures {
         RouteMeasures {

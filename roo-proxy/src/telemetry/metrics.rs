@@ -275,8 +275,7 @@ impl Measures {
 impl Requests {
     fn of(exchange: &Exchange<'_>) -> Requests {
         let route = exchange.entry.map_or_else(|| UNROUTED.into(), |entry| entry.origin.clone());
-        let upstreams = exchange.entry.map_or(&[][..], |entry| &entry.upstreams.list);
-        let upstream = exchange.destination.and_then(|at| upstreams.get(at));
+        let upstream = exchange.entry.zip(exchange.destination).and_then(|(entry, at)| entry.destination(at));
         let service = upstream.map_or_else(|| UNROUTED.to_owned(), |upstream| upstream.destination.host.to_string());
         let counter = metrics::counter!(
             REQUESTS,

@@ -207,7 +207,20 @@ impl Group {
         self.members.iter().filter(|member| member.takes()).count()
     }
 
-    /// How many of those are out.
+    /// Whether a request can expect a connection: an instance takes requests, and has not refused the last connection.
+    /// Failed responses and limits do not count.
+    pub(crate) fn has_available(&self) -> bool {
+        let accepts = |member: &Member| !member.instance.is_refusing();
+        self.members.iter().filter(|member| member.takes()).any(accepts) || self.spares().any(accepts)
+    }
+
+    /// Whether all its tasks have only just been started, and one that replaces no other has yet to listen.
+    pub(crate) fn awaits_first_task(&self, now: Instant) -> bool {
+        let is_first = |it: &Member| !it.instance.readiness.is_replacement && !it.instance.has_started();
+        self.is_changing(now) && self.members.iter().any(|member| member.is_wanted() && is_first(member))
+    }
+
+    /// How many of those that take requests are out.
     pub(crate) fn out(&self) -> usize {
         self.members.iter().filter(|member| member.takes() && member.instance.is_out()).count()
     }

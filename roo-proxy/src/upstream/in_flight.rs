@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::Upstreams;
 use super::instance::{Cause, Instance};
+use super::scaled::UsageGuard;
 use super::stall::Sample;
 use crate::message::failure::Failure;
 
 /// Counts a request as in flight until it is dropped, and gives it at most one outcome.
-pub(crate) struct InFlight(pub(crate) Arc<Instance>, State, Option<Box<Sample>>);
+pub(crate) struct InFlight(pub(crate) Arc<Instance>, State, Option<Box<Sample>>, Option<Box<UsageGuard>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -23,7 +24,12 @@ impl InFlight {
     /// The caller has counted the request.
     #[inline(always)]
     pub(super) fn new(instance: Arc<Instance>) -> InFlight {
-        InFlight(instance, State::Incomplete, None)
+        InFlight(instance, State::Incomplete, None, None)
+    }
+
+    /// Keeps a scaled service awake until the request ends.
+    pub(crate) fn keep(&mut self, usage: Option<UsageGuard>) {
+        self.3 = usage.map(Box::new);
     }
 
     /// Makes the request a sample for stall detection.

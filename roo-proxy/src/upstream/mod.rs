@@ -60,7 +60,7 @@ use tls::Profile;
 /// The destinations of one route, made ready for requests.
 pub(crate) struct Upstreams {
     pub(crate) list: Vec<Arc<Upstream>>,
-    /// Whether any of them puts a path in front of the request's.
+    /// Whether any destination of the route puts a path in front of the request's.
     pub(crate) has_path: bool,
     /// What the route is for.
     origin: Arc<str>,
@@ -115,8 +115,10 @@ impl Drop for Waiting<'_> {
 
 /// One destination, made ready.
 pub(crate) struct Upstream {
-    /// Which of the route's it is.
+    /// Its index in [`Upstreams::list`].
     pub(crate) place: usize,
+    /// Its index among all destinations of the route, where those of `standby` follow those of `to`.
+    pub(crate) route_place: usize,
     pub(crate) destination: Destination,
     /// Its share, if the route gives it one.
     pub(crate) weight: Option<u8>,
@@ -151,10 +153,25 @@ pub(crate) struct Upstream {
 pub(crate) struct Up(pub(crate) usize);
 
 impl Upstreams {
+    /// The destinations of `to`.
     pub(crate) fn new(route: &RouteDocument, origin: Arc<str>) -> Upstreams {
+        Upstreams::of(route, &route.to, 0, origin)
+    }
+
+    /// The destinations of `standby`, if the route has any.
+    pub(crate) fn of_standby(route: &RouteDocument, origin: Arc<str>) -> Option<Upstreams> {
+        let standby = Some(route.standby()).filter(|standby| !standby.is_empty())?;
+        // While both sides are down, requests wait as they do for a restart of `to`.
+        let options = Options { waits_for_restart: false, ..Options::of(route) };
+        Some(Upstreams::of(route, standby, route.to.len(), origin).with_options(options))
+    }
+
+    /// `first` is the [`Upstream::route_place`] of the first destination.
+    fn of(route: &RouteDocument, destinations: &[Weighted], first: usize, origin: Arc<str>) -> Upstreams {
+        let upstream = |(place, to)| Arc::new(Upstream::new(route, to, (place, first + place)));
         Upstreams {
-            list: (0..route.to.len()).map(|place| Arc::new(Upstream::new(route, place))).collect(),
-            has_path: route.to.iter().any(|to| !to.destination.path.is_empty()),
+            list: destinations.iter().enumerate().map(upstream).collect(),
+            has_path: route.destinations().any(|destination| !destination.path.is_empty()),
             origin,
             source: route.source.as_deref().map(|source| source.to_ascii_lowercase().into()),
             balance: route.balance,
@@ -419,27 +436,34 @@ impl Upstream {
         }
     }
 
-    /// The destination of `route` at this place.
-    fn new(route: &RouteDocument, place: usize) -> Upstream {
-        let is_http2 = route.to[place].destination.is_h2c || route.protocol == Protocol::Http2;
-        Upstream::with_protocol(route, place, is_http2)
+    /// Whether it is a destination of `standby`.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.route_place != self.place
     }
 
-    fn with_protocol(route: &RouteDocument, place: usize, is_http2: bool) -> Upstream {
+    /// `places` are its `place` and its `route_place`.
+    fn new(route: &RouteDocument, to: &Weighted, places: (usize, usize)) -> Upstream {
+        let is_http2 = to.destination.is_h2c || route.protocol == Protocol::Http2;
+        Upstream::with_protocol(route, to, places, is_http2)
+    }
+
+    fn with_protocol(route: &RouteDocument, to: &Weighted, places: (usize, usize), is_http2: bool) -> Upstream {
         static APART: AtomicU64 = AtomicU64::new(1);
-        let Weighted { destination, weight } = &route.to[place];
+        let Weighted { destination, weight } = to;
+        let (place, route_place) = places;
         let is_udp = route.settings().stream.is_some_and(|stream| stream.transport == Transport::Udp);
         let is_localhost =
             !is_udp && matches!(&destination.host, DestinationHost::Name(name) if resolver::is_localhost(name));
         Upstream {
             place,
+            route_place,
             is_localhost,
             weight: *weight,
             url: route.url_of(destination).into(),
             origin_host: format!("X-Origin-Host: {}\r\n", destination.authority()),
             tls: (destination.scheme == Scheme::Https).then(|| Profile::of(&route.tls, &destination.host, is_http2)),
             is_http2,
-            by_http1: is_http2.then(|| Box::new(Upstream::with_protocol(route, place, false))),
+            by_http1: is_http2.then(|| Box::new(Upstream::with_protocol(route, to, places, false))),
             is_fastcgi: route.is_fastcgi(),
             tunnel: None,
             send_proxy: route.send_proxy,

@@ -93,6 +93,29 @@ pub(crate) struct RouteServices {
     starts: u64,
 }
 
+/// Adds one to a counter of each scaled service of a route, until it is dropped.
+pub(crate) struct UsageGuard {
+    pub(crate) found: Arc<RouteServices>,
+    counter: fn(&ServiceState) -> &AtomicU64,
+}
+
+impl UsageGuard {
+    pub(crate) fn new(found: Arc<RouteServices>, counter: fn(&ServiceState) -> &AtomicU64) -> UsageGuard {
+        for service in &found.services {
+            counter(service).fetch_add(1, SeqCst);
+        }
+        UsageGuard { found, counter }
+    }
+}
+
+impl Drop for UsageGuard {
+    fn drop(&mut self) {
+        for service in &self.found.services {
+            (self.counter)(service).fetch_sub(1, SeqCst);
+        }
+    }
+}
+
 impl ScaledServices {
     pub(crate) fn contains(&self, name: &str) -> bool {
         self.by_name.load().contains_key(name)

@@ -151,8 +151,10 @@ impl Record {
     pub(crate) fn invalid_body(&mut self, malformed: Malformed) {
         let failure = Failure::of_response(malformed);
         self.failed(failure);
-        if let (Some(entry), Some(place)) = (&self.entry, self.destination) {
-            self.client.worker.report_failure(entry, &entry.upstreams.list[place].url, failure);
+        if let Some(entry) = &self.entry
+            && let Some(upstream) = self.destination.and_then(|place| entry.destination(place))
+        {
+            self.client.worker.report_failure(entry, &upstream.url, failure);
         }
     }
 

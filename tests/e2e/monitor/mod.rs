@@ -11,6 +11,7 @@ pub mod notify;
 mod notify_refusal;
 mod relays;
 mod requests;
+mod standby;
 mod states;
 mod status;
 mod swarm;

@@ -48,7 +48,14 @@ pub(crate) async fn run(worker: Rc<Worker>) {
 }
 
 fn tracked(worker: &Worker) -> Vec<Arc<Entry>> {
-    worker.shared.routes.load().entries().filter(|entry| entry.upstreams.tracks_health()).cloned().collect()
+    worker
+        .shared
+        .routes
+        .load()
+        .entries_and_standbys()
+        .filter(|entry| entry.upstreams.tracks_health())
+        .cloned()
+        .collect()
 }
 
 /// Brings the groups up to date, and returns one task for each instance that is checked.

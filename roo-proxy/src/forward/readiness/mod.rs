@@ -32,6 +32,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// The pause between two attempts is this fraction of the time since the first, up to [`PAUSE_MAX`].
 const PAUSE_DIVISOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// The longest pause for an instance that [only the prober tests](probe::is_bypassed).
+const BYPASSED_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Attempts in flight on a node: so many to tasks, and as many to other instances, which may hang by the thousand.
 const ATTEMPTS_MAX: usize = 128;
 
@@ -65,7 +67,8 @@ pub(crate) async fn run(worker: Rc<Worker>) {
                 ProbeRequest::Services => has_changed = true,
                 ProbeRequest::Watch(key) => {
                     let entry = worker.shared.routes.load().entry(&key).filter(|entry| entry.may_connect()).cloned();
-                    prober.watched.extend(entry.map(|entry| (entry.id, entry)));
+                    let standby = entry.as_ref().and_then(|entry| entry.standby.clone());
+                    prober.watched.extend(entry.into_iter().chain(standby).map(|entry| (entry.id, entry)));
                 }
                 ProbeRequest::Connect(entries, scope, done) => {
                     drop(spawn_local(on_demand::connect(worker.clone(), entries, scope, done)))
@@ -98,7 +101,9 @@ pub(crate) async fn run(worker: Rc<Worker>) {
 impl Prober {
     fn watch_tasks(&mut self) {
         let (routes, services) = (self.worker.shared.routes.load(), self.worker.shared.services.load());
-        for entry in routes.entries().filter(|entry| entry.upstreams.has_tasks(&services) && entry.may_probe()) {
+        for entry in
+            routes.entries_and_standbys().filter(|entry| entry.upstreams.has_tasks(&services) && entry.may_probe())
+        {
             entry.upstreams.readiness.has_prober.store(true, Relaxed);
             self.watched.insert(entry.id, entry.clone());
         }
@@ -137,7 +142,8 @@ impl Prober {
             if attempts.next <= now && attempts.last.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
                 let worker = worker.clone();
                 let permits = self.permits[usize::from(probe.is_task)].clone();
-                attempts.next = now + ((now - attempts.since) / PAUSE_DIVISOR).min(PAUSE_MAX);
+                let pause_max = if probe.has_bypassed() { BYPASSED_PAUSE_MAX } else { PAUSE_MAX };
+                attempts.next = now + ((now - attempts.since) / PAUSE_DIVISOR).min(pause_max);
                 attempts.last = Some(AbortOnDropHandle::new(spawn_local(async move {
                     let _permit = permits.acquire().await;
                     probe.run(&worker).await;
@@ -150,6 +156,10 @@ impl Prober {
 
 fn is_due(entry: &Entry, member: &Member, now: Instant) -> bool {
     let instance = &member.instance;
+    if probe::is_bypassed(entry, instance) {
+        return true;
+    }
+
     // A health check of the same port makes the first connection.
     let is_checked = entry.route.settings().health.as_ref().is_some_and(|check| check.port.is_none());
     let is_left_to_check = is_checked && !instance.is_unreachable(now);

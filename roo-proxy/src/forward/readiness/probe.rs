@@ -98,6 +98,10 @@ impl Probes {
 }
 
 impl Probe {
+    pub(super) fn has_bypassed(&self) -> bool {
+        self.instances.iter().any(|(entry, instance)| is_bypassed(entry, instance))
+    }
+
     pub(super) async fn run(self, worker: &Rc<Worker>) {
         let Some((entry, instance)) = self.instances.first() else { return };
         let confirmation = match self.is_task {
@@ -110,6 +114,11 @@ impl Probe {
     }
 }
 
+/// Whether requests may avoid this instance until a probe succeeds: it has refused a connection on a route with a standby.
+pub(super) fn is_bypassed(entry: &Entry, instance: &Instance) -> bool {
+    instance.is_refusing() && (entry.standby.is_some() || entry.is_standby())
+}
+
 /// Whether the member has refused a connection, or is a new instance of an HTTP route.
 pub(super) fn is_needed(worker: &Worker, entry: &Entry, member: &Member, now: Instant) -> bool {
     let instance = &member.instance;
@@ -119,7 +128,7 @@ pub(super) fn is_needed(worker: &Worker, entry: &Entry, member: &Member, now: In
 
 /// Of a scaled service only running tasks count.
 pub(super) fn should_listen(worker: &Worker, entry: &Entry, member: &Member) -> bool {
-    member.is_wanted() && (member.is_task || !wake::is_scaled(worker, entry))
+    member.is_wanted() && (member.is_task || is_bypassed(entry, &member.instance) || !wake::is_scaled(worker, entry))
 }
 
 pub(super) fn record(entry: &Entry, instance: &Instance, result: &Result<(), ConnectError>) {

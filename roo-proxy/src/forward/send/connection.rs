@@ -145,7 +145,8 @@ impl<'a> Sending<'a> {
         let may_be_down = picked.instance().may_be_down() && (is_last || upstreams.ejection.failures > 0);
         if may_be_down || upstreams.is_restarting(now) {
             // A task is reached directly, not through a published port.
-            (upstreams.may_restart() && !upstreams.is_changing(now)).then_some(CONFIRM_AFTER)
+            let has_alternative = upstreams.may_restart() || self.route.standby.is_some();
+            (has_alternative && !upstreams.is_changing(now)).then_some(CONFIRM_AFTER)
         } else {
             (self.is_repeat && self.tried[0].is_none()).then_some(STOP_DELAY)
         }

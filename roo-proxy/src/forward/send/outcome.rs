@@ -37,7 +37,7 @@ impl Sending<'_> {
         if upload.is_over() {
             upload.release_buffer(&self.worker.buffers);
         }
-        PendingResponse { connection, upload, head, place: picked.instance().upstream.place, answered: now }
+        PendingResponse { connection, upload, head, place: picked.instance().upstream.route_place, answered: now }
     }
 
     #[inline(always)]

@@ -43,6 +43,11 @@ impl PendingResponse {
         self
     }
 
+    /// Whether an instance of the route's standby has sent it.
+    pub(crate) fn is_from_standby(&self) -> bool {
+        self.connection.in_flight.as_ref().is_some_and(|request| request.0.upstream.is_standby())
+    }
+
     /// The length of the response body, if all of it arrived with the head and the request has been sent.
     pub(crate) fn complete_body_bytes(&self, framing: Framing) -> Option<usize> {
         let bytes = match framing {
@@ -134,8 +139,10 @@ pub(crate) enum SendError {
 impl SendError {
     /// Reports a failure of the route's destination at `place`, if that is to blame.
     pub(crate) fn report(self, worker: &Worker, entry: &Entry, place: usize) {
-        if let SendError::Failed(failure) = self {
-            worker.report_failure(entry, &entry.upstreams.list[place].url, failure);
+        if let SendError::Failed(failure) = self
+            && let Some(upstream) = entry.destination(place)
+        {
+            worker.report_failure(entry, &upstream.url, failure);
         }
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{SendError, Sending, attended};
-use crate::forward::Downstream;
 use crate::forward::pick::{self, PickError, Picked};
 use crate::forward::wait::Wait;
+use crate::forward::{Downstream, standby};
 use crate::router::metrics::WaitReason;
 use crate::upstream::group::Tried;
 use crate::upstream::instance::Chosen;
@@ -34,10 +34,15 @@ impl Sending<'_> {
 
     /// Picks an instance, and holds the request while one is expected.
     pub(super) async fn wait_for_instance<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, SendError> {
-        let entry = self.entry;
         self.tried = Tried::default();
         loop {
+            self.choose_side(client).await?;
+            let entry = self.entry;
             let picked = self.pick_or_queue(false, client).await?;
+            if self.must_change_side() {
+                continue;
+            }
+
             let awaits_registration =
                 picked.is_none() && self.may_hold(Instant::now()) && pick::awaits_registration(self.worker, entry);
             let reason = self.hold_reason().or(awaits_registration.then_some(WaitReason::Restart));
@@ -105,7 +110,7 @@ impl Sending<'_> {
         let acquire = || match pick::pick(worker, entry, &criteria) {
             _ if is_rerouted() => Some(Err(SendError::Rerouted)),
             Err(PickError::Full(_)) => None,
-            picked => Some(Ok(picked.ok())),
+            picked => Some(Ok(picked.ok().map(|it| standby::keep_awake(worker, entry, it)))),
         };
         let wait = Wait::begin(entry, WaitReason::Queue, self.note);
         let picked =
@@ -118,7 +123,7 @@ impl Sending<'_> {
     /// Picks an instance, and only then checks that the route is unchanged. In this order a request cannot reach an
     /// instance that was published after a new guard without passing that guard.
     pub(super) fn pick_on_route(&self, skips_queue: bool) -> Result<Result<Picked, PickError>, SendError> {
-        let picked = self.pick(skips_queue);
+        let picked = self.pick(skips_queue).map(|it| standby::keep_awake(self.worker, self.entry, it));
         if (self.is_rerouted)() { Err(SendError::Rerouted) } else { Ok(picked) }
     }
 

@@ -8,6 +8,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
 use super::connection::CONFIRM_AFTER;
+use super::failover::Failover;
 use super::{Missed, PendingResponse, SendError, Sending, attended};
 use crate::forward::connect::open_within;
 use crate::forward::pick::{Picked, is_member};
@@ -58,6 +59,15 @@ impl Sending<'_> {
         }
         self.all_out &= chosen != Chosen::Turn;
 
+        let failover = self.fail_over(&missed, &instance, client).await?;
+        if failover == Failover::BothDown {
+            self.hold_or_fail(&missed, failure, &instance, client).await?;
+        }
+        if failover != Failover::None {
+            self.count_retry(&instance);
+            return self.wait_for_instance(client).await;
+        }
+
         // A session stays on an instance that has only dropped one request.
         if has_affinity
             && matches!(missed, Missed::Unheard(Failure::Reset))
@@ -76,6 +86,11 @@ impl Sending<'_> {
         {
             self.count_retry(&instance);
             return Ok(next);
+        }
+
+        if self.tries_remaining_instances(&instance) {
+            self.count_retry(&instance);
+            return self.wait_for_instance(client).await;
         }
 
         // The wait has ended during the attempt, so its failure may be from before the instance started.
@@ -113,7 +128,7 @@ impl Sending<'_> {
 
     /// Whether an instance that has dropped a request now refuses connections, or closes them at once.
     /// This sends no request, since the request may be what crashed the server.
-    async fn has_stopped(&self, instance: &Instance) -> bool {
+    pub(super) async fn has_stopped(&self, instance: &Instance) -> bool {
         if !is_member(self.worker, self.entry, instance) {
             return true;
         }

@@ -99,8 +99,8 @@ impl Policy for Affinity {
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
         let (Some(own), Some(instance)) = (&self.cookie, response.instance) else { return };
-        // The instance behind a hit was picked for another client.
-        if context.cache.as_ref().is_some_and(|cache| cache.is_hit()) {
+        // The instance behind a hit was picked for another client. After a standby, the client returns to its former instance.
+        if context.cache.as_ref().is_some_and(|cache| cache.is_hit()) || instance.upstream.is_standby() {
             return;
         }
         let key = context.client.worker.shared.sticky_key.load();

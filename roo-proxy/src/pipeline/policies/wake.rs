@@ -44,9 +44,11 @@ impl Policy for Wake {
         if is_monitor(context, &found) {
             let open = wake::begin_monitor(found.clone());
             if !wake::is_ready(worker, entry) {
-                return Decision::Reply(
-                    wake::failure(&found).map_or_else(scaled_to_zero_reply, |error| refusal(context, &error)),
-                );
+                return match wake::failure(&found) {
+                    None => Decision::Reply(scaled_to_zero_reply()),
+                    Some(error) if error.yields_to_standby(entry) => Decision::Continue,
+                    Some(error) => Decision::Reply(refusal(context, &error)),
+                };
             }
             context.keep(open);
             return Decision::Continue;
@@ -62,7 +64,10 @@ impl Policy for Wake {
             } else {
                 Some(ready.await)
             };
-            outcome.ok_or_else(|| waiting_page(context))?.map_err(|error| refusal(context, &error))
+            match outcome.ok_or_else(|| waiting_page(context))? {
+                Err(error) if !error.yields_to_standby(entry) => Err(refusal(context, &error)),
+                _ => Ok(()),
+            }
         }))
     }
 }

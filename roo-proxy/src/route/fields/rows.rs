@@ -73,6 +73,8 @@ fn forwarding() -> Vec<Field> {
     vec![
         row("to", Destinations, r#"1 to 64 URLs, as an array or comma-separated; each may be `{"url": …, "weight": 0 to 100}`. Or one `site:NAME` or `file:/PATH` for [static files](../how-to/static-sites.md)"#)
             .if_unset("required, unless Roo answers by itself").without_flag().on(ALL).example(r#"["http://app:8080"]"#),
+        row("standby", Destinations, "URLs as in `to`, which get requests only while `to` has [no available instance](../how-to/load-balancing.md#standby)")
+            .on(HTTP_AND_TCP).since_level(8).example(r#"["standby:8080"]"#),
         row("balance", Choice(&["round-robin", "least-requests", "latency", "hash"]), "[load balancing](../how-to/load-balancing.md#algorithms): `round-robin`, `least-requests`, `latency` or `hash`")
             .falls_back_to("round-robin").value("METHOD").on(ALL),
         row("ejection", Object, "[passive health checks](../how-to/load-balancing.md#passive-health-checks)").on(ALL),

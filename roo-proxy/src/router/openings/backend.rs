@@ -33,7 +33,7 @@ fn is_localhost(address: IpAddr) -> bool {
 fn destinations(rule: &Rule) -> impl Iterator<Item = &Destination> {
     let route = &rule.entry.route;
     let has_scripts = route.is_fastcgi() && route.file_source().is_some();
-    route.upstreams().skip(if has_scripts { route.to.len() } else { 0 })
+    route.upstreams().skip(if has_scripts { route.destinations().count() } else { 0 })
 }
 
 pub(super) fn backends(rule: &Rule) -> impl Iterator<Item = Backend<'_>> {

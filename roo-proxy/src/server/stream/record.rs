@@ -143,8 +143,11 @@ impl Record {
     /// Wakes the route's service if it sleeps. The service is in use until the result is dropped.
     pub(super) async fn wake(&self) -> Result<Option<wake::UsageGuard>, &'static str> {
         let in_use = wake::begin(&self.worker, &self.entry);
-        if in_use.is_some() {
-            Box::pin(wake::ready(&self.worker, &self.entry)).await.map_err(|_| "service-not-started")?;
+        if in_use.is_some()
+            && let Err(error) = Box::pin(wake::ready(&self.worker, &self.entry)).await
+            && !error.yields_to_standby(&self.entry)
+        {
+            return Err("service-not-started");
         }
         Ok(in_use)
     }

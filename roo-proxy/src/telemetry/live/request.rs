@@ -120,7 +120,7 @@ impl Finished<'_> {
             .request
             .and_then(|request| request.authority.map(str::as_bytes).or_else(|| request.fields.host().ok().flatten()));
         let host = host.unwrap_or_default().rsplit(|byte| *byte == b'@').next().unwrap_or_default();
-        let upstream = self.entry.zip(self.destination).and_then(|(entry, index)| entry.upstreams.list.get(index));
+        let upstream = self.entry.zip(self.destination).and_then(|(entry, index)| entry.destination(index));
         let query = Some(&target[path.len()..]).filter(|rest| rest.starts_with(b"?"));
         RequestView {
             time: SystemTime::now(),

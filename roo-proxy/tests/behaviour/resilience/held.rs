@@ -93,7 +93,7 @@ async fn a_request_that_wakes_a_service_meets_new_guards() {
 }
 
 /// A listener, and the connection that fills its backlog. The kernel drops SYNs, like an address without a container.
-async fn with_full_backlog() -> (TcpListener, TcpStream) {
+pub(super) async fn with_full_backlog() -> (TcpListener, TcpStream) {
     let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
     socket.bind(&loopback().into()).and_then(|()| socket.listen(0)).unwrap();
     let listener = TcpListener::from_std(socket.into()).unwrap();

@@ -6,6 +6,7 @@ mod outcomes;
 mod queue;
 mod restarts;
 mod stalls;
+mod standby;
 mod statuses;
 
 use std::net::SocketAddr;

@@ -4,6 +4,7 @@ mod bans;
 mod document;
 mod endings;
 mod sni;
+mod standby;
 mod stop;
 mod tcp;
 mod udp;

@@ -16,10 +16,10 @@ pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteD
     let protected = routes.filter(|(rule, route)| route.is_protected() && rule.transport.is_none());
     let mut backends = BTreeMap::<_, Vec<_>>::new();
     for (rule, route) in protected {
-        route.to.iter().for_each(|to| backends.entry(backend(&to.destination)).or_default().push((rule, route)));
+        route.destinations().for_each(|to| backends.entry(backend(to)).or_default().push((rule, route)));
     }
     let finding = |(rule, route): (&RuleKey, &RouteDocument)| {
-        let mut others = route.to.iter().filter_map(|to| backends.get(&backend(&to.destination))).flatten();
+        let mut others = route.destinations().filter_map(|to| backends.get(&backend(to))).flatten();
         let is_stricter =
             |other: &RouteDocument| other.refuses_strangers() || !route.access().is_as_strict_as(&other.access());
         let (other, _) = others.find(|(_, other)| is_stricter(other))?;

@@ -16,7 +16,7 @@ pub(super) const USE_ALLOW_CLIENTS: &str = "use allow_clients (--allow-client, r
 pub(crate) fn warnings(route: &RouteDocument) -> Vec<String> {
     let mut warnings = if route.feature_level() > 1 { in_document(&value::document(route)) } else { Vec::new() };
     let is_unspecified = |host: &&DestinationHost| matches!(host, DestinationHost::Address(ip) if ip.is_unspecified());
-    if let Some(host) = route.to.iter().map(|to| &to.destination.host).find(is_unspecified)
+    if let Some(host) = route.destinations().map(|to| &to.host).find(is_unspecified)
         && route.allow_addresses.is_empty()
     {
         warnings.push(format!(
@@ -49,7 +49,7 @@ fn may_exempt(network: &IpNet, route: &RouteDocument) -> bool {
     let is_special = is_blocked_address(network.network()) || network.network().is_loopback();
     let is_one_address = network.prefix_len() == network.max_prefix_len();
 
-    let exempts_destination = route.to.iter().any(|to| match &to.destination.host {
+    let exempts_destination = route.destinations().any(|to| match &to.host {
         DestinationHost::Address(ip) => {
             network.contains(ip) && (is_blocked_address(*ip) || ip.is_loopback() || is_one_address)
         }
@@ -152,7 +152,7 @@ pub(super) fn unknown_lists(document: &Value, known: &[String]) -> Vec<String> {
 
 /// As [`warnings`], for the Unix sockets outside `directories`.
 pub(super) fn forbidden_sockets(route: &RouteDocument, directories: &[PathBuf]) -> Vec<String> {
-    let sockets = route.to.iter().filter_map(|to| match &to.destination.host {
+    let sockets = route.destinations().filter_map(|to| match &to.host {
         DestinationHost::Unix(path) => Some(Path::new(&**path)),
         _ => None,
     });

@@ -28,7 +28,7 @@ impl State {
             let has_backend = |to| bypass::backend(to) == bypass::backend(&service.destination);
             let is_own_host =
                 service.destination.host.to_string().parse().is_ok_and(|it| rule.origin.host.matches(&it));
-            (is_own_host || route.to.iter().any(|to| has_backend(&to.destination)))
+            (is_own_host || route.destinations().any(has_backend))
                 && self.table.host_policies(rule).contains(name)
                 && !self.table.exceptions(rule).into_iter().any(|item| is_for_service(item, service))
         };

@@ -168,6 +168,8 @@ mod tests {
     fn some_fields_are_not_for_every_writer() {
         for (fields, expected) in [
             (r#""allow_addresses": ["192.0.2.0/24"]"#, [false, true, false]),
+            (r#""standby": "http://b""#, [false; 3]),
+            (r#""standby": "http://192.0.2.1", "allow_addresses": ["192.0.2.1"]"#, [false, true, false]),
             (r#""ban": {"on": 404}"#, [false, true, false]),
             (r#""source": "docker:shop""#, [true, true, false]),
             (r#""allow_addresses": []"#, [false; 3]),

@@ -175,7 +175,8 @@ impl Protections<'_> {
     /// The protections that this route has and `next` lacks, each as the path of its field and a description.
     fn dropped_in(&self, next: &Self) -> Vec<(&'static str, String)> {
         let loses = |name: &str| self.has(name) && !next.has(name);
-        let verifies_upstreams = self.0["to"].to_string().contains("https://") && !self.has(INSECURE);
+        let has_tls = ["to", "standby"].iter().any(|name| self.0[name].to_string().contains("https://"));
+        let verifies_upstreams = has_tls && !self.has(INSECURE);
         let switched = [
             (loses(CLIENT_CA), CLIENT_CA, "client authentication (mTLS, client_tls.ca)"),
             (

@@ -104,7 +104,10 @@ impl Miss {
         // These protocols mark the end of a body, as the last chunk does.
         let marks_end = matches!(answered.connection.stream, UpstreamStream::FastCgi(_) | UpstreamStream::Http2(_));
         let delimited = if marks_end && framing == Framing::UntilClose { Framing::Chunked } else { framing };
-        let admitted = self.admit(&worker.shared.cache, &response, &headers, delimited);
+        let admitted = match answered.is_from_standby() {
+            true => Err(CacheStatus::Standby),
+            false => self.admit(&worker.shared.cache, &response, &headers, delimited),
+        };
         drop(response);
 
         if let Some(stale) = self.revalidated().filter(|_| status == 304).cloned() {
@@ -193,6 +196,11 @@ impl Miss {
 
     /// The response is not stored. The stored one is dropped if the upstream has withdrawn it, but not for lack of memory.
     pub(super) fn refuse(self, cache: &Cache, status: u16, reason: CacheStatus) {
+        // A standby's response says nothing about those of `to`, so the stored response stays and no later request is affected.
+        if reason == CacheStatus::Standby {
+            return self.fetch.progress.send_modify(|progress| progress.stage = Stage::Unshared);
+        }
+
         let is_about_url = status < 500 && !is_about_request(status);
         if status != 304 {
             let until = Instant::now() + if is_about_url { PASS_TIME } else { Duration::ZERO };
@@ -214,7 +222,7 @@ impl Miss {
         update.remove(CONTENT_ENCODING);
         update.remove(ETAG);
         headers.extend(update);
-        let shared = self.assess(status, &headers);
+        let shared = if answered.is_from_standby() { Err(CacheStatus::Standby) } else { self.assess(status, &headers) };
         let reason = shared.as_ref().err().copied();
         let head = self.head(sent, (status, headers), shared.ok(), Some(&stale.head), answered);
         match reason {

@@ -43,7 +43,7 @@ pub(super) fn bypassed_route(
         return Vec::new();
     }
 
-    let backends = route.to.iter().map(|to| backend(&to.destination));
+    let backends = route.destinations().map(backend);
     let exposed = backends.filter(|(host, port)| ports.get(host).is_some_and(|own| is_exposed(own, *port)));
     let problems = exposed.map(|(host, port)| {
         let message = format!(

@@ -267,6 +267,20 @@ mod tests {
     }
 
     #[test]
+    fn a_standby_is_written_like_the_destinations_of_its_route() {
+        let http =
+            [("roo.host", "shop.example"), ("roo.port", "80"), ("roo.standby", "http://a:81 90, http://b:82 10")];
+        let tcp = [("roo.tcp.port", "5432"), ("roo.tcp.target-port", "5433"), ("roo.tcp.standby", "replica:5432")];
+        for (labels, expected) in [
+            (http, r#""standby":[{"url":"http://a:81","weight":90},{"url":"http://b:82","weight":10}]"#),
+            (tcp, r#""standby":["tcp://replica:5432"]"#),
+        ] {
+            let (_, route) = built(&labels).expect("a route");
+            assert!(route.to_json().contains(expected), "{}", route.to_json());
+        }
+    }
+
+    #[test]
     fn every_policy_label_reaches_its_document() {
         let common = r#"roo.host=shop.example roo.port=80 roo.path=/api roo.priority=-5 roo.weight=10 roo.policies=a,b
             roo.match={"not":{"methods":["PUT"]}} roo.match.prefix=/api/v roo.match.methods=GET,POST roo.match.clients=10.0.0.0/8

@@ -233,7 +233,7 @@ pub(crate) fn is_awaited(instance: &Instance) -> bool {
 /// The names in destinations that may be services of the Swarm.
 pub(super) fn led_to(routes: &Routes) -> BTreeSet<String> {
     let routes = routes.iter().filter_map(|(_, stored)| stored.parsed.as_ref().ok());
-    routes.flat_map(|(_, route)| &route.to).filter_map(|to| service_of(&to.destination)).collect()
+    routes.flat_map(|(_, route)| route.destinations()).filter_map(service_of).collect()
 }
 
 /// As [`service_of`], for a URL of any scheme.

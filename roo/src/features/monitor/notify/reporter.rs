@@ -102,6 +102,12 @@ fn is_alarming(finding: &Finding, poll: &Poll) -> bool {
         }
     }
 
+    // Visitors notice nothing, but only the standby is left.
+    let status = rule_of(finding).and_then(|rule| poll.routes.get(rule));
+    if finding.check == Check::Instances && status.is_some_and(Status::is_on_standby) {
+        return true;
+    }
+
     // The module `quorum` reports a lost quorum. A finding about a second cluster has that cluster as its subject.
     let is_lost_quorum = finding.check == Check::Quorum && finding.subject.is_none();
     finding.row().notifies.includes(finding.severity) && !is_lost_quorum

@@ -87,7 +87,7 @@ impl RouteAlarms {
 /// the time since the route was last seen `failing`.
 pub(super) fn is_resolved(open: &Finding, status: &Status, failing_age: Millis) -> bool {
     let outcomes = &status.facts.outcomes;
-    if status.verdict.state.is_outage() {
+    if status.verdict.state.is_outage() || open.check == Check::Instances && status.is_on_standby() {
         false
     } else if status.facts.has_zero_share {
         // As for a removed rule, no request can succeed any more.

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use roo_proxy::evidence::{Millis, RequestFailure};
 
 use super::decide::{Facts, Verdict};
+use super::standby::Standby;
 use super::state::RouteState;
 use crate::features::discovery::docker::deployment::Stage;
 use crate::model::check::Check;
@@ -12,7 +13,7 @@ use crate::model::readiness::Problem;
 const DAY: Millis = 24 * 3_600_000;
 
 /// Of two causes with the same state, the first is shown.
-pub(super) const CAUSES: [fn(&Facts) -> Option<Verdict>; 12] = [
+pub(super) const CAUSES: [fn(&Facts) -> Option<Verdict>; 13] = [
     closed,
     missing_resource,
     service_without_task,
@@ -20,6 +21,7 @@ pub(super) const CAUSES: [fn(&Facts) -> Option<Verdict>; 12] = [
     no_certificate,
     failed_checks,
     failing_without_report,
+    standby_down,
     unhealthy_instance,
     missing_files_root,
     failed_requests,
@@ -52,10 +54,11 @@ pub(super) fn missing_resource(facts: &Facts) -> Option<Verdict> {
 fn service_without_task(facts: &Facts) -> Option<Verdict> {
     let outage = facts.outage.as_ref()?;
     let is_reported = !outage.is_starting || facts.seen.down_on.is_some();
+    let verdict = Verdict::because(RouteState::Down, "is down", outage.problem.clone());
     Some(Verdict {
         check: is_reported.then_some(Check::Instances),
         service: Some(outage.service.clone()),
-        ..Verdict::because(RouteState::Down, "is down", outage.problem.clone())
+        ..with_standby(facts, verdict)
     })
 }
 
@@ -63,7 +66,7 @@ fn no_healthy_instance(facts: &Facts) -> Option<Verdict> {
     let nodes = facts.seen.down_on.filter(|nodes| *nodes > 0)?;
     if nodes < facts.nodes {
         let predicate = format!("has no healthy instance, as seen by {nodes} of {} nodes", facts.nodes);
-        return Some(with_instance_error(facts, RouteState::Down, &predicate));
+        return Some(with_standby(facts, with_instance_error(facts, RouteState::Down, &predicate)));
     }
 
     // After the state "down", the instance's error says all.
@@ -71,7 +74,33 @@ fn no_healthy_instance(facts: &Facts) -> Option<Verdict> {
     if let Some(error) = &facts.seen.instance_error {
         verdict.problem.cause.clone_from(&error.cause);
     }
-    Some(verdict)
+    Some(with_standby(facts, verdict))
+}
+
+/// Amends the verdict about a route whose `to` is down.
+fn with_standby(facts: &Facts, mut down: Verdict) -> Verdict {
+    match &facts.standby {
+        Some(Standby::Ready) => {
+            let predicate = format!("is served by its standby, since {}", down.problem.cause);
+            Verdict { check: down.check, ..Verdict::new(RouteState::Degraded, &predicate, &down.problem.fix) }
+        }
+        Some(Standby::Down(error)) => {
+            let cause = error.as_ref().map(|error| format!(": {}", error.cause)).unwrap_or_default();
+            let addition = format!("; its standby is down too{cause}");
+            down.predicate += &addition;
+            down.problem.cause += &addition;
+            down
+        }
+        Some(Standby::Unused) | None => down,
+    }
+}
+
+fn standby_down(facts: &Facts) -> Option<Verdict> {
+    let Some(Standby::Down(error)) = &facts.standby else { return None };
+    let cause = error.as_ref().map(|error| format!(": {}", error.cause)).unwrap_or_default();
+    let fix = error.as_ref().map_or(RequestFailure::Unconnected.fix(), |error| &error.fix);
+    let predicate = format!("has a standby that is down{cause}");
+    Some(Verdict::new(RouteState::Degraded, &predicate, fix).reported_by(Check::Instances))
 }
 
 fn unhealthy_instance(facts: &Facts) -> Option<Verdict> {

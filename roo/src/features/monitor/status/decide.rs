@@ -5,6 +5,7 @@ use roo_proxy::Verified;
 use super::causes::{self, CAUSES};
 use super::node::Seen;
 use super::outcomes::Outcomes;
+use super::standby::Standby;
 use super::state::{Level, RouteState};
 use crate::features::discovery::docker::deployment::Stage;
 use crate::features::monitor::finding::{Finding, Severity};
@@ -25,6 +26,8 @@ pub(crate) struct Facts {
     pub(crate) pause: Option<(String, String)>,
     pub(crate) port: Option<Problem>,
     pub(crate) outage: Option<ServiceOutage>,
+    /// `None` if the route has no standby.
+    pub(crate) standby: Option<Standby>,
     pub(crate) terminates_tls: bool,
     pub(crate) certificate: Option<Problem>,
     /// Why nothing can be stored.
@@ -101,6 +104,11 @@ fn with_deployment_note(verdict: Verdict, facts: &Facts) -> Verdict {
 }
 
 impl Facts {
+    /// Whether its `to` has no healthy instance, so that its standby serves the visitors.
+    pub(crate) fn is_on_standby(&self) -> bool {
+        self.standby == Some(Standby::Ready) && (self.outage.is_some() || self.seen.down_on > Some(0))
+    }
+
     /// Why its latest deployment is not in effect.
     fn deployment_problem(&self) -> Option<Problem> {
         let deployment = self.seen.deployment.as_ref()?;
@@ -177,6 +185,11 @@ impl Status {
         self.verdicts.iter().filter(|it| it.check == Some(check)).min_by_key(|it| it.state)
     }
 
+    /// Whether its state is `degraded` because it is [on its standby](Facts::is_on_standby).
+    pub(crate) fn is_on_standby(&self) -> bool {
+        self.facts.is_on_standby() && self.verdict.check == Some(Check::Instances)
+    }
+
     /// Whether no instance has shown that it works, whatever else is wrong.
     pub(crate) fn is_untested(&self) -> bool {
         causes::without_problem(&self.facts).state == RouteState::Idle
@@ -199,7 +212,7 @@ impl Status {
         }
 
         let reason = match &facts.verified {
-            Some(Err(_)) if self.verdict.state == RouteState::Down => self.line(&self.verdict),
+            Some(Err(_)) if self.verdict.state == RouteState::Down || self.is_on_standby() => self.line(&self.verdict),
             Some(Err(_))
                 if facts.has_zero_share
                     && let Some(verdict) = self.verdict_of(Check::Instances) =>

@@ -169,3 +169,29 @@ fn a_deployment_fails_waits_or_is_ready() {
         assert_eq!(decide(facts).unready(), expected);
     }
 }
+
+#[test]
+fn a_route_on_its_standby_is_degraded_but_not_ready() {
+    let with = |standby, facts| Facts { standby: Some(standby), ..facts };
+    let dead = || Standby::Down(Some(problem("refused")));
+    for (facts, state, cause, is_on_standby) in [
+        (with(Standby::Ready, working(Seen::default())), "up", "", false),
+        (with(Standby::Ready, working(down_on(0))), "degraded", "it has an unhealthy instance", false),
+        (with(Standby::Ready, working(down_on(1))), "degraded", "it is served by its standby, since it has no", true),
+        (with(Standby::Ready, Facts { outage: outage(false), ..unvisited() }), "degraded", "it is served by its", true),
+        (with(Standby::Unused, working(down_on(3))), "down", "it has no healthy instance", false),
+        (
+            with(dead(), working(down_on(3))),
+            "down",
+            "it has no healthy instance; its standby is down too: refused",
+            false,
+        ),
+        (with(dead(), working(Seen::default())), "degraded", "it has a standby that is down: refused", false),
+    ] {
+        let status = decide(Facts { verified: is_on_standby.then(|| Err("refused".to_owned())), ..facts });
+        let summary = status.summary();
+        assert_eq!((summary.state.as_str(), status.is_on_standby()), (state, is_on_standby), "{cause}");
+        assert!(summary.cause.unwrap_or_default().starts_with(cause), "{cause}");
+        assert_eq!(matches!(status.unready(), Some(Unready::Waiting(it)) if it.contains("standby")), is_on_standby);
+    }
+}

@@ -7,6 +7,7 @@ pub(super) mod decide;
 mod node;
 pub(super) mod outcomes;
 mod reports;
+mod standby;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -24,6 +25,7 @@ pub(super) use self::node::Recent;
 pub(crate) use self::node::{ITEMS_MAX, Seen};
 use self::outcomes::Outcomes;
 pub(super) use self::reports::learn_from_other_nodes;
+use self::standby::Standby;
 pub(crate) use self::state::RouteState;
 use super::attention::PORT_FIX;
 use super::calls::{self, NodeResponses};
@@ -42,6 +44,7 @@ const ROUTES_NAMED_MAX: usize = 5;
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     reports::serve(monitor);
+    standby::serve(monitor);
     calls::serve(monitor, node::TOPIC, |monitor, selection: Selection| async move {
         node::NodeResponse::from(monitor.own_facts(&selection).await)
     });
@@ -62,6 +65,8 @@ pub(crate) struct Statuses {
     /// When the nodes' facts were complete, in Unix milliseconds.
     pub(super) time: u64,
     seen: HashMap<Arc<str>, Seen>,
+    /// By rule, those that are not ready.
+    standbys: HashMap<Arc<str>, Standby>,
     ports: Vec<(String, u16, String)>,
     /// By service, as the nodes that see them explain them.
     outages: HashMap<String, (OutageCause, Problem)>,
@@ -78,6 +83,7 @@ impl Monitor {
         let time = now_millis();
 
         let state = self.routes.state();
+        let standbys = standby::ask(store, &state, selection).await;
         let others = outages.iter().map(|(outage, _)| outage.clone()).collect();
         let docker = SwarmState::report_with(self.swarm.as_ref(), store, &state, others).await;
 
@@ -94,6 +100,7 @@ impl Monitor {
             reporting_nodes,
             docker,
             seen: rules.into_iter().map(|(rule, nodes)| (rule, Seen::of_nodes(nodes))).collect(),
+            standbys,
             ports,
         }
     }
@@ -134,12 +141,14 @@ impl Statuses {
     /// one service share the finding of the first.
     pub(super) fn findings(&self, selection: &Selection) -> (Vec<Finding>, HashSet<String>) {
         let mut found = Vec::<SharedFinding<'_>>::new();
-        let mut places = HashMap::<(Option<Check>, String), usize>::new();
+        let mut places = HashMap::<(Option<Check>, String, RouteState), usize>::new();
         for rule in self.suspect_rules().into_iter().filter(|rule| selection.includes(rule)) {
             for verdict in self.of(rule).reported() {
                 let Some(finding) = verdict.finding(rule) else { continue };
                 let place = match &verdict.service {
-                    Some(service) => *places.entry((verdict.check, service.clone())).or_insert(found.len()),
+                    Some(service) => {
+                        *places.entry((verdict.check, service.clone(), verdict.state)).or_insert(found.len())
+                    }
                     None => found.len(),
                 };
                 match found.get_mut(place) {
@@ -149,8 +158,8 @@ impl Statuses {
             }
         }
 
-        let outages = places.into_keys().filter(|(check, _)| *check == Some(Check::Instances));
-        let services = outages.map(|(_, service)| service.to_lowercase()).collect();
+        let outages = places.into_keys().filter(|(check, ..)| *check == Some(Check::Instances));
+        let services = outages.map(|(_, service, _)| service.to_lowercase()).collect();
         (found.into_iter().map(SharedFinding::into_finding).collect(), services)
     }
 
@@ -159,7 +168,12 @@ impl Statuses {
         let stored = self.state.routes.iter().filter(|(_, stored)| stored.served.is_none() || !self.ports.is_empty());
         let keys = stored.map(|(key, _)| key).chain(self.state.all_closed().map(|(key, _)| key));
         let seen = self.seen.iter().filter(|(_, seen)| seen.is_suspect()).map(|(rule, _)| &**rule);
-        keys.map(rule_in).chain(seen).chain(self.docker.affected_rules.iter().map(String::as_str)).collect()
+        let standbys = self.standbys.keys().map(|rule| &**rule);
+        keys.map(rule_in)
+            .chain(seen)
+            .chain(standbys)
+            .chain(self.docker.affected_rules.iter().map(String::as_str))
+            .collect()
     }
 
     /// A problem of each service whose labels are refused.
@@ -211,6 +225,9 @@ impl Statuses {
         facts.pause = self.state.pauses.of(rule).map(|(target, pause)| (target.to_string(), pause.since.to_string()));
         facts.port = self.port_problem(rule);
         facts.has_zero_share = self.state.table.has_zero_share(rule);
+        if !route.standby().is_empty() {
+            facts.standby = Some(self.standbys.get(facts.rule.as_str()).cloned().unwrap_or_default());
+        }
 
         facts.terminates_tls =
             if rule.transport.is_some() { route.terminates_tls() } else { rule.origin.scheme == Scheme::Https };

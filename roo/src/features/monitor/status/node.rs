@@ -27,7 +27,7 @@ const ERROR_BYTES_MAX: usize = 300 << 10;
 /// For new connections to failing instances. A slower result is in the next answer.
 const PROXY_TIMEOUT: Duration = Duration::from_millis(500);
 
-static IS_IN_CONTAINER: LazyLock<bool> = LazyLock::new(roo_docker::has_own_loopback);
+pub(super) static IS_IN_CONTAINER: LazyLock<bool> = LazyLock::new(roo_docker::has_own_loopback);
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct NodeFacts {

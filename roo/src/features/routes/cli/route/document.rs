@@ -106,7 +106,9 @@ impl Document {
         match self.settings.get(name) {
             Some(Value::String(pem)) if name.ends_with(".ca") => subjects(pem),
             Some(Value::String(pem)) if name.ends_with(".crl") => revocation_lists(pem),
-            Some(Value::Array(to)) if name == "to" => to.iter().map(destination).collect::<Vec<_>>().join(" "),
+            Some(Value::Array(to)) if matches!(name, "to" | "standby") => {
+                to.iter().map(destination).collect::<Vec<_>>().join(" ")
+            }
             Some(Value::String(text)) if name.ends_with("timeout") || name.contains("backoff") => readable(text),
             value => value.map(output::cell).unwrap_or_default(),
         }

@@ -147,7 +147,13 @@ fn help(field: &Field) -> String {
 fn is_list(field: &Field) -> bool {
     matches!(
         field.kind(),
-        Kind::Words | Kind::Methods | Kind::HeaderNames | Kind::Networks | Kind::Statuses | Kind::Users
+        Kind::Words
+            | Kind::Methods
+            | Kind::HeaderNames
+            | Kind::Networks
+            | Kind::Statuses
+            | Kind::Users
+            | Kind::Destinations
     )
 }
 

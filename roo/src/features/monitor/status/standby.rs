@@ -1,0 +1,69 @@
+//! The call by which nodes report on the standbys of routes. It is made only while a route has a standby.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use roo_kv::Store;
+use roo_proxy::StandbyProblem;
+use serde::{Deserialize, Serialize};
+
+use super::node::{IS_IN_CONTAINER, ITEMS_MAX};
+use crate::features::monitor::{Monitor, Selection, calls};
+use crate::features::routes::State;
+use crate::model::readiness::Problem;
+
+/// The question is a [`Selection`]. The answer lists the rules whose standby is not [`Standby::Ready`].
+const TOPIC: &str = "route-standbys/1";
+/// Keeps an answer below the size limit of calls.
+const RULES_MAX: usize = 2000;
+
+type Answer = Vec<(Arc<str>, Standby)>;
+
+/// Whether a standby would serve the visitors of its route. From the best to the worst.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Standby {
+    #[default]
+    Ready,
+    /// An unhealthy instance of `to` accepts connections, and so still gets the requests.
+    Unused,
+    /// With the error of its first instance, if that is known.
+    Down(Option<Problem>),
+}
+
+pub(super) fn serve(monitor: &Arc<Monitor>) {
+    calls::serve(monitor, TOPIC, |monitor, selection: Selection| async move { own_answer(&monitor, &selection) });
+}
+
+fn own_answer(monitor: &Monitor, selection: &Selection) -> Answer {
+    let problems = monitor.control.standby_problems(*IS_IN_CONTAINER);
+    let selected = problems.into_iter().filter(|(rule, _)| selection.includes(rule)).take(RULES_MAX);
+
+    let mut answer = Answer::new();
+    for (rule, problem) in selected {
+        let standby = match problem {
+            StandbyProblem::Down(error) => {
+                let error = error.filter(|_| answer.len() < ITEMS_MAX);
+                Standby::Down(error.map(|(cause, fix)| Problem { cause, fix }))
+            }
+            _ => Standby::Unused,
+        };
+        answer.push((rule, standby));
+    }
+    answer
+}
+
+/// The worst that any node sees, for each standby that is not ready.
+pub(super) async fn ask(store: &Store, state: &State, selection: &Selection) -> HashMap<Arc<str>, Standby> {
+    let mut worst = HashMap::<Arc<str>, Standby>::new();
+    let mut routes = state.routes.iter().filter_map(|(_, stored)| stored.route());
+    if routes.all(|route| route.standby().is_empty()) {
+        return worst;
+    }
+
+    let answers = calls::ask_all::<Answer>(store, TOPIC, selection, calls::TIMEOUT).await;
+    for (rule, standby) in answers.answered.into_iter().flat_map(|(_, answer)| answer) {
+        let known = worst.entry(rule).or_default();
+        *known = standby.max(std::mem::take(known));
+    }
+    worst
+}
