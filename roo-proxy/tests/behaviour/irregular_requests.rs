@@ -64,7 +64,9 @@ async fn roos_own_headers_reach_http1_clients_in_their_usual_capitals() {
     })
     .await;
     let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("firmware.bin"), "fw").unwrap();
+    let file = std::fs::File::create(directory.path().join("firmware.bin")).unwrap();
+    // A file that was changed just now gets no `Last-Modified`.
+    file.set_modified(std::time::SystemTime::now() - std::time::Duration::from_secs(3600)).unwrap();
     bench.control.set_file_roots(vec![directory.path().to_owned()]);
     let edits = json!({"response": {"set": {"x-frame-options": "DENY", "cache-control": "no-store"}}});
     bench.routes(&[
