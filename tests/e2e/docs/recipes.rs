@@ -5,7 +5,6 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use http::{Method, Request, Response};
@@ -182,7 +181,8 @@ impl StandIns {
     /// Replaces the addresses of the page, and fails if a URL is left that is not on loopback.
     fn fill(&self, text: &str) -> Result<String> {
         let (web, second) = (self.web.address.to_string(), self.second.address.to_string());
-        let replacements: [(&[&str], String); 15] = [
+        let replacements: [(&[&str], String); 16] = [
+            (&["host.docker.internal:8923", "tasks.anubis:8923"], web.clone()),
             (&["host.docker.internal:8123", "tasks.web:8123", "game.internal:25565", "tasks.game:25565"], web.clone()),
             (&["game.internal:19132", "tasks.game:19132"], self.game.local_addr()?.to_string()),
             (&["*:25565:", "*:19132:"], format!("*:{}:", self.database.port())),
@@ -256,6 +256,7 @@ impl Client<'_> {
                 expect(&self.get("/", &[("user-agent", "Mozilla/5.0 (compatible; GPTBot/1.2)")]).await?, 403, "")?;
                 expect(&self.get("/", &[("user-agent", "Mozilla/5.0")]).await?, 200, "GET / ")
             }
+            "Block bots with Anubis" => expect(&self.get("/", &[]).await?, 200, "x-real-ip: 127.0.0.1"),
             "Game server or SSH" => self.check_game_server().await,
             "Cloudflare Tunnel" => self.check_tunnel().await,
             "Single-page application with an API" => {
