@@ -3,11 +3,12 @@
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
+use tokio::time::Instant;
 
 use super::handshake_share;
 
@@ -99,4 +100,96 @@ async fn next_turn() {
     let queue = QUEUE.with(Rc::clone);
     let _first = queue.lock().await;
     yield_now().await;
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::cell::Cell;
+
+    use futures_util::future::join_all;
+    use tokio::runtime::{Builder, LocalOptions};
+    use tokio::task::spawn_local;
+
+    use super::*;
+    use crate::net::handshake_share::tests::{HANDSHAKE, compute};
+
+    const VISITORS: u32 = 100;
+
+    /// How long the established connections take between two polls of the sockets, from a fast CPU to a very slow one.
+    const PASSES: [Duration; 4] =
+        [Duration::from_micros(100), Duration::from_millis(3), Duration::from_millis(20), Duration::from_millis(200)];
+
+    /// Uses up `duration` on the simulated clocks, and yields.
+    async fn work(duration: Duration) {
+        compute(duration);
+        tokio::time::advance(duration).await;
+    }
+
+    /// Admits a queue of visitors beside established connections that take `pass` for each poll of the sockets.
+    /// Returns how long that takes, and the number of passes meanwhile.
+    fn admit_visitors(has_handshakes: bool, pass: Duration) -> (Duration, u32) {
+        // The handshakes' share belongs to a thread, and cannot move on to a second runtime.
+        std::thread::spawn(move || run_worker(has_handshakes, pass)).join().unwrap()
+    }
+
+    fn run_worker(has_handshakes: bool, pass: Duration) -> (Duration, u32) {
+        let runtime =
+            Builder::new_current_thread().enable_time().start_paused(true).build_local(LocalOptions::default());
+        runtime.unwrap().block_on(async {
+            let passes = Rc::new(Cell::new(0));
+            let counted = passes.clone();
+            spawn_local(async move {
+                loop {
+                    work(pass).await;
+                    counted.update(|passes| passes + 1);
+                }
+            });
+
+            let began = Instant::now();
+            spawn_local(accept_visitors(has_handshakes)).await.unwrap();
+            (began.elapsed(), passes.get())
+        })
+    }
+
+    async fn accept_visitors(has_handshakes: bool) {
+        let mut pacer = AcceptPacer::new(has_handshakes);
+        let mut handshakes = Vec::new();
+        for _ in 0..VISITORS {
+            if has_handshakes {
+                handshakes.push(spawn_local(handshake()));
+            }
+            pacer.accepted().await;
+        }
+        join_all(handshakes).await;
+    }
+
+    async fn handshake() {
+        let turn = handshake_share::turn().await;
+        compute(HANDSHAKE);
+        drop(turn);
+        tokio::time::advance(HANDSHAKE).await;
+    }
+
+    #[test]
+    fn a_plain_listener_accepts_a_visitor_for_each_millisecond_of_a_pass() {
+        for pass in PASSES {
+            let (wait, _) = admit_visitors(false, pass);
+            assert!(wait <= VISITORS * Duration::from_millis(1) + 4 * pass, "{wait:?} with passes of {pass:?}");
+        }
+    }
+
+    #[test]
+    fn the_wait_for_handshakes_does_not_grow_with_their_number_times_the_pass() {
+        for pass in PASSES {
+            let (wait, _) = admit_visitors(true, pass);
+            assert!(wait <= VISITORS * HANDSHAKE * 10 + 10 * pass, "{wait:?} with passes of {pass:?}");
+        }
+    }
+
+    #[test]
+    fn established_connections_are_served_between_small_batches_of_visitors() {
+        let (_, passes) = admit_visitors(false, PASSES[0]);
+        assert!(passes >= VISITORS / 5, "{passes} passes");
+    }
 }

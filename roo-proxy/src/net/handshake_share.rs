@@ -108,14 +108,14 @@ fn cpu_time() -> Duration {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used)]
     use futures_util::future::join_all;
     use tokio::runtime::LocalRuntime;
 
     use super::*;
 
-    const HANDSHAKE: Duration = Duration::from_micros(500);
+    pub(in crate::net) const HANDSHAKE: Duration = Duration::from_micros(500);
 
     thread_local! {
         /// Simulated, because the real CPU clock jumps when a hypervisor pauses the machine.
@@ -128,12 +128,21 @@ mod tests {
         CPU_TIME.get()
     }
 
-    fn compute(duration: Duration) {
+    pub(in crate::net) fn compute(duration: Duration) {
         CPU_TIME.set(CPU_TIME.get() + duration);
+    }
+
+    async fn handshake() {
+        let _turn = turn().await;
+        compute(HANDSHAKE);
     }
 
     /// The part of the worker's time that 100 queued handshakes get beside connections that each need `step` for each poll.
     fn share_beside(connections: usize, step: Duration) -> f64 {
+        share_of(connections, step, async { drop(join_all((0..100).map(|_| spawn_local(handshake()))).await) })
+    }
+
+    fn share_of(connections: usize, step: Duration, hundred_handshakes: impl Future<Output = ()> + 'static) -> f64 {
         LocalRuntime::new().unwrap().block_on(async {
             for _ in 0..connections {
                 spawn_local(async move {
@@ -144,11 +153,7 @@ mod tests {
                 });
             }
             let began = cpu_time();
-            let handshake = async || {
-                let _turn = turn().await;
-                compute(HANDSHAKE);
-            };
-            join_all((0..100).map(|_| spawn_local(handshake()))).await;
+            spawn_local(hundred_handshakes).await.unwrap();
             (100 * HANDSHAKE).div_duration_f64(cpu_time() - began)
         })
     }
@@ -157,6 +162,17 @@ mod tests {
     fn handshakes_get_their_share_beside_long_passes() {
         let share = share_beside(100, Duration::from_micros(200));
         assert!((0.1..0.33).contains(&share), "{share}");
+    }
+
+    /// One task makes all of QUIC's handshakes. The refill ends whenever that task has yet to take its permits, so the share is smaller.
+    #[test]
+    fn handshakes_in_one_task_get_a_share_beside_long_passes() {
+        let share = share_of(100, Duration::from_micros(200), async {
+            for _ in 0..100 {
+                handshake().await;
+            }
+        });
+        assert!((0.05..0.33).contains(&share), "{share}");
     }
 
     #[test]

@@ -1,6 +1,10 @@
-//! New visitors on a worker whose core is full. Their wait is counted in the pages that established clients get meanwhile.
+//! New visitors are served on a worker whose core stays full.
+//!
+//! How long they wait depends on the CPU, so these tests only print it. The unit tests of `net::fairness` and `net::handshake_share`
+//! check the scheduling with a simulated clock, and `bench visitors` measures the wait.
 
 use std::cell::Cell;
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use http::Response;
@@ -17,8 +21,8 @@ use crate::upstream::Upstream;
 const ESTABLISHED: usize = 8;
 const VISITORS: usize = 100;
 
-/// Asserts that all visitors are served before an established client has got `pages_max` compressed pages.
-async fn assert_admitted(pages_max: usize, visit: impl AsyncFn(&Bench)) {
+/// Asserts that all visitors are served while established clients request compressed pages without a pause.
+async fn assert_admitted(visit: impl AsyncFn(&Bench)) {
     let mut random = fastrand::Rng::with_seed(1);
     let page: &str = (0..60_000).map(|_| random.lowercase()).collect::<String>().leak();
     let respond =
@@ -26,7 +30,7 @@ async fn assert_admitted(pages_max: usize, visit: impl AsyncFn(&Bench)) {
     let upstream = Upstream::serve(respond).await;
     // The UDP port with the number of the TCP port may belong to another test.
     let bind = |_| Listeners::bind(loopback(), loopback(), 1).unwrap().with_http3(Vec::new()).ok();
-    // On a busy machine, the allowed number of pages takes longer than the default timeouts.
+    // On a busy machine, the visitors may wait for longer than the default timeouts.
     let timeouts = Timeouts { handshake: PATIENCE, header: PATIENCE, ..Timeouts::default() };
     let bench = Bench::on((0..10).find_map(bind).unwrap(), Config { timeouts, ..Config::default() });
     let (compressed, small) = (json!({"to": upstream.url(), "compress": true}), json!({"respond": "ok"}));
@@ -48,24 +52,26 @@ async fn assert_admitted(pages_max: usize, visit: impl AsyncFn(&Bench)) {
     let visits = async {
         until("the worker is busy", || pages.get() >= ESTABLISHED).await;
         pages.set(0);
-        join_all((0..VISITORS).map(|_| visit(&bench))).await;
+
+        let began = Instant::now();
+        let all_visits = join_all((0..VISITORS).map(|_| visit(&bench)));
+        tokio::time::timeout(PATIENCE, all_visits).await.expect("the load should not starve new visitors");
+        println!("{VISITORS} visitors took {:.0?}, beside {} pages", began.elapsed(), pages.get());
     };
     tokio::select! {
         _ = join_all((0..ESTABLISHED).map(|_| load())) => unreachable!("the load does not end"),
         () = visits => {}
     }
-    let pages = pages.get() / ESTABLISHED;
-    assert!(pages < pages_max, "{pages} pages");
 }
 
 #[tokio::test]
 async fn a_full_core_admits_visitors_over_plain_http() {
-    assert_admitted(6, async |bench| assert_eq!(status(&get(bench.http, "shop.test").await), 200)).await;
+    assert_admitted(async |bench| assert_eq!(status(&get(bench.http, "shop.test").await), 200)).await;
 }
 
 #[tokio::test]
 async fn a_full_core_admits_visitors_over_tls() {
-    assert_admitted(14, async |bench| {
+    assert_admitted(async |bench| {
         let response = bench.https1("shop.test").await.send_request(request1("GET", "shop.test", "/")).await;
         assert_eq!(response.unwrap().status(), 200);
     })
@@ -74,7 +80,7 @@ async fn a_full_core_admits_visitors_over_tls() {
 
 #[tokio::test]
 async fn a_full_core_admits_visitors_over_quic() {
-    assert_admitted(28, async |bench| {
+    assert_admitted(async |bench| {
         assert_eq!(http3::connect(bench, "shop.test").await.unwrap().get("shop.test", "/").await.status, 200);
     })
     .await;

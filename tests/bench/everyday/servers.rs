@@ -71,6 +71,7 @@ async fn start_roo(context: &Context, service: SocketAddr, root: &str) -> Result
     ] {
         node.route(&format!("{HOST}:https{path}"), &route).await?;
     }
+    node.route(&format!("{HOST}:http"), &format!("http://{service}")).await?;
     roo::front(node).await
 }
 
