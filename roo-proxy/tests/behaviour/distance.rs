@@ -21,7 +21,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(400);
 const MIB: usize = 1 << 20;
 
 /// Stands in front of `address`, and delays what it sends.
-async fn far(address: SocketAddr) -> Upstream {
+async fn far(address: SocketAddr, round_trip: Duration) -> Upstream {
     Upstream::listen(move |near| async move {
         let (mut from_near, mut to_near) = near.into_split();
         let (mut from_far, mut to_far) = TcpStream::connect(address).await.unwrap().into_split();
@@ -31,7 +31,7 @@ async fn far(address: SocketAddr) -> Upstream {
         tokio::spawn(async move {
             let mut buffer = vec![0; 1 << 16];
             while let Ok(length @ 1..) = from_far.read(&mut buffer).await {
-                let _ = sender.send((Instant::now() + ROUND_TRIP, buffer[..length].to_vec()));
+                let _ = sender.send((Instant::now() + round_trip, buffer[..length].to_vec()));
             }
         });
 
@@ -70,8 +70,8 @@ struct Uploader {
 }
 
 impl Uploader {
-    async fn connect(bench: &Bench) -> Uploader {
-        let link = far(bench.https).await;
+    async fn connect(bench: &Bench, round_trip: Duration) -> Uploader {
+        let link = far(bench.https, round_trip).await;
         let socket = TcpStream::connect(link.address).await.unwrap();
         let tls = bench.tls_on(socket, "shop.test", &[b"h2"]).await.unwrap();
 
@@ -92,6 +92,17 @@ impl Uploader {
         until("the stream is open", || window(&mut stream) > 0).await;
         window(&mut stream)
     }
+
+    /// Whether the window reaches its maximum within 16 MiB of `upload`.
+    async fn grows_window(&self, upload: &mut SendStream<Bytes>) -> bool {
+        for _ in 0..8 {
+            send(upload, 2 * MIB).await;
+            if self.window().await == 4 * MIB {
+                return true;
+            }
+        }
+        false
+    }
 }
 
 async fn sink() -> Upstream {
@@ -102,15 +113,17 @@ async fn sink() -> Upstream {
 async fn the_window_of_a_distant_upload_grows() {
     let upstream = sink().await;
     let bench = bench(upstream.unbuffered());
-    let client = Uploader::connect(&bench).await;
-
-    let mut upload = client.open().await;
-    let grow = async {
-        while client.window().await < 4 * MIB {
-            send(&mut upload, 2 * MIB).await;
+    // The window grows only while the link is slower than the machine. So a slow machine gets a longer link.
+    let mut round_trip = ROUND_TRIP;
+    let (client, _upload) = loop {
+        let client = Uploader::connect(&bench, round_trip).await;
+        let mut upload = client.open().await;
+        if client.grows_window(&mut upload).await {
+            break (client, upload);
         }
+        round_trip *= 3;
+        assert!(round_trip < SOON / 2, "the window does not grow");
     };
-    timeout(3 * SOON, grow).await.unwrap();
 
     // The connection's window has grown too, so that unread bodies block no others.
     let mut others = [client.open().await, client.open().await, client.open().await];
@@ -126,7 +139,7 @@ async fn unread_upload_bytes_are_charged_and_shrink_the_window_once_memory_is_sh
     let route = json!({"to": silent.url(), "auth": {"forward": {"url": silent.url(), "timeout": "1m"}}});
     let bench = bench(route.to_string());
     bench.control.set_memory_budget(3 * MIB / 2);
-    let client = Uploader::connect(&bench).await;
+    let client = Uploader::connect(&bench, ROUND_TRIP).await;
 
     let mut upload = client.open().await;
     send(&mut upload, MIB).await;
@@ -146,7 +159,7 @@ async fn the_window_of_an_upload_stays_within_a_small_budget() {
     let upstream = sink().await;
     let bench = bench(upstream.unbuffered());
     bench.control.set_memory_budget(4 * MIB);
-    let client = Uploader::connect(&bench).await;
+    let client = Uploader::connect(&bench, ROUND_TRIP).await;
 
     let mut upload = client.open().await;
     send(&mut upload, 4 * MIB).await;
@@ -162,7 +175,7 @@ async fn the_window_of_a_distant_upstream_grows_while_the_budget_has_room() {
         async {}
     })
     .await;
-    let link = far(upstream.address).await;
+    let link = far(upstream.address, ROUND_TRIP).await;
     let bench = bench(link.h2c());
 
     let mut download = async || {

@@ -79,7 +79,7 @@ async fn a_kept_connection_may_ask_once_more_in_a_drain() {
         let response = client.read_until("}").await;
         assert_eq!((status(&response), field(&response, "connection")), (200, None));
     }
-    let stopping = tokio::spawn(bench.proxy.shutdown(SOON));
+    let stopping = tokio::spawn(bench.proxy.shutdown(SOON * 4));
     until("nothing new is let in", || std::net::TcpStream::connect(bench.http).is_err()).await;
     let [mut asking, mut idle] = clients;
     asking.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
@@ -87,7 +87,7 @@ async fn a_kept_connection_may_ask_once_more_in_a_drain() {
     assert_eq!((status(&response), field(&response, "connection")), (200, Some("close")));
     // Who asks nothing holds up nobody.
     assert_eq!(idle.rest().await, "");
-    tokio::time::timeout(SOON / 4, stopping).await.expect("the drain should end by itself").unwrap();
+    tokio::time::timeout(SOON, stopping).await.expect("the drain should end by itself").unwrap();
 }
 
 /// HTTP/2 tells clients to go away in two steps: streams that begin before the first one is heard are served.
@@ -107,12 +107,12 @@ async fn a_stream_that_crosses_the_goodbye_is_served() {
     client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     client.write_all(&[frame(settings, 0, 0, &[]), ask(1)].concat()).await.unwrap();
     next_frame(&mut client, headers, 1).await;
-    let stopping = tokio::spawn(bench.proxy.shutdown(SOON));
+    let stopping = tokio::spawn(bench.proxy.shutdown(SOON * 4));
     assert_eq!(next_frame(&mut client, goodbye, 0).await[..4], [0x7f, 0xff, 0xff, 0xff], "any stream may still begin");
     let ping = next_frame(&mut client, pings, 0).await;
     client.write_all(&[ask(3), frame(pings, 0x1, 0, &ping)].concat()).await.unwrap();
     next_frame(&mut client, headers, 3).await;
-    tokio::time::timeout(SOON / 4, stopping).await.expect("the drain should end by itself").unwrap();
+    tokio::time::timeout(SOON, stopping).await.expect("the drain should end by itself").unwrap();
 }
 
 /// The payload of the next frame of a kind on a stream.

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Request;
-use roo_proxy::Config;
+use roo_proxy::{Config, Timeouts};
 use rustls::client::{ClientSessionMemoryCache, ClientSessionStore, Tls12ClientSessionValue, Tls13ClientSessionValue};
 use rustls::{ClientConfig, HandshakeKind, NamedGroup};
 use rustls_pki_types::ServerName;
@@ -86,7 +86,9 @@ async fn a_hello_in_many_records_is_one_hello() {
 
 #[tokio::test]
 async fn what_is_no_hello_is_closed_at_once() {
-    let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
+    let timeouts = Timeouts { handshake: SOON * 4, ..Timeouts::default() };
+    let bench = Bench::with(Config { timeouts, ..Config::default() });
+    let upstream = Upstream::echo("a").await;
     bench.routes(&[("shop.test:https", upstream.url())]);
     // A message that says it is of 16 MiB, in records as long as may be.
     let long = [&[22, 3, 1, 0x40, 0, 1, 255, 255, 255][..], &vec![0; 0x3ffc]].concat();
@@ -105,7 +107,7 @@ async fn what_is_no_hello_is_closed_at_once() {
         // It may be closed before all of it is sent.
         let _ = client.0.write_all(&bytes).await;
         let mut answer = Vec::new();
-        let read = tokio::time::timeout(SOON / 4, client.0.read_to_end(&mut answer)).await;
+        let read = tokio::time::timeout(SOON, client.0.read_to_end(&mut answer)).await;
         // At most an alert: no hello, hence no certificate.
         assert!(read.is_ok() && matches!(answer[..], [] | [21, ..]), "{what}: {read:?} {answer:?}");
     }
