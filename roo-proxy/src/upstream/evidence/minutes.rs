@@ -1,10 +1,11 @@
 //! One node's counts of a route's requests, by minute.
 //!
-//! A recovery sets the counts so far aside. If two requests fail within a minute of the recovery, that is a *relapse*, and the
-//! earlier counts apply again. Otherwise each lucky check would hide that a site fails half of its requests.
+//! A recovery sets the counts so far aside. If two requests, and over 5 %, fail within a minute of the recovery, that is a
+//! *relapse*, and the earlier counts apply again. Otherwise each lucky check would hide that a site fails half of its
+//! requests. The 5 % keep a busy site's usual errors from bringing a finished outage back.
 
 use super::Millis;
-use super::share::{MINUTE, Minute, RECENT_MINUTES_MAX, Share};
+use super::share::{MINUTE, Minute, RECENT_MINUTES_MAX, Share, is_high_share};
 
 const RELAPSE_FAILURES: u64 = 2;
 const RELAPSE_WITHIN: Millis = MINUTE;
@@ -65,9 +66,15 @@ impl Minutes {
     /// Whether the failures in `minutes`, which may come from several nodes, undo the last recovery.
     pub(super) fn is_relapse<'a>(&self, minutes: impl IntoIterator<Item = &'a Minute>, now: Millis) -> bool {
         let recovery_age = now.saturating_sub(self.recovered_at);
-        let since = minutes.into_iter().filter(|minute| minute.age <= recovery_age);
-        recovery_age <= RELAPSE_WITHIN
-            && since.map(|minute| u64::from(minute.failures)).sum::<u64>() >= RELAPSE_FAILURES
+
+        let mut successes = 0;
+        let mut failures = 0;
+        for minute in minutes.into_iter().filter(|minute| minute.age <= recovery_age) {
+            successes += u64::from(minute.successes);
+            failures += u64::from(minute.failures);
+        }
+
+        recovery_age <= RELAPSE_WITHIN && failures >= RELAPSE_FAILURES && is_high_share(failures, successes + failures)
     }
 
     pub(super) fn can_relapse(&self) -> bool {

@@ -41,7 +41,7 @@ pub struct Minute {
 pub struct Share {
     pub requests: u64,
     pub failures: u64,
-    /// How many different minutes have a failure.
+    /// In how many different minutes over 5 % of the requests have failed.
     pub failed_minutes: usize,
     /// Older requests are not recent.
     pub age_max: Millis,
@@ -73,7 +73,7 @@ impl Share {
             }
             share.requests += successes + failures;
             share.failures += failures;
-            share.failed_minutes += usize::from(failures > 0);
+            share.failed_minutes += usize::from(is_high_share(failures, successes + failures));
             share.age_max = now % MINUTE + index as Millis * MINUTE;
         }
         share
@@ -109,12 +109,17 @@ impl Share {
     }
 
     pub fn is_degraded(&self) -> bool {
-        self.failures >= DEGRADED_FAILURES_MIN && self.failures * 100 > self.requests * FAILED_PERCENT_MAX
+        self.failures >= DEGRADED_FAILURES_MIN && is_high_share(self.failures, self.requests)
     }
 
     pub fn is_failing(&self) -> bool {
         self.is_degraded() && self.failures >= FAILING_FAILURES_MIN && self.failed_minutes >= FAILING_MINUTES_MIN
     }
+}
+
+/// Whether more requests have failed than on a busy site that always has a few errors.
+pub(super) fn is_high_share(failures: u64, requests: u64) -> bool {
+    failures * 100 > requests * FAILED_PERCENT_MAX
 }
 
 /// Zero for the current minute.
@@ -162,8 +167,13 @@ mod tests {
             (&[(0, 57, 3)], false, false),
             (&[(0, 0, 50), (1, 0, 50), (1, 0, 50)], true, false),
             (&[(0, 0, 2), (1, 0, 1), (50, 0, 1)], true, false),
-            (&[(0, 94, 2), (1, 0, 2), (50, 0, 1)], true, true),
+            (&[(0, 37, 2), (1, 0, 2), (50, 57, 1)], true, false),
+            (&[(0, 37, 2), (1, 37, 2), (50, 18, 1)], true, true),
             (&[(0, 95, 2), (1, 0, 2), (2, 0, 1)], false, false),
+            // A short outage between two minutes with the site's usual errors.
+            (&[(0, 297, 3), (1, 175, 125), (2, 297, 3)], true, false),
+            (&[(0, 95, 5), (1, 175, 125), (2, 94, 6)], true, false),
+            (&[(0, 94, 6), (1, 175, 125), (2, 94, 6)], true, true),
         ] {
             let share = share(minutes);
             assert_eq!((share.is_degraded(), share.is_failing()), (is_degraded, is_failing), "{minutes:?}");

@@ -173,6 +173,24 @@ fn a_relapse_counts_the_failures_of_all_nodes_and_restores_the_counts_of_all_nod
 }
 
 #[test]
+fn a_relapse_needs_over_a_twentieth_of_the_requests_since_the_recovery_to_fail() {
+    for (successes, failures) in [(37, 3), (38, 2), (200, 2)] {
+        let nodes = [failing(true)];
+        check(&nodes[0], Ok(()), 8 * SECOND);
+        for _ in 0..successes {
+            visit(&nodes[0], Outcome::Success, "/page", 15 * SECOND);
+        }
+        for _ in 0..2 {
+            visit(&nodes[0], Outcome::Failure(ERROR), "/bug", 20 * SECOND);
+        }
+
+        assert_eq!(share(&nodes[0], 21 * SECOND).failures, failures, "{successes} successes");
+        exchange_reports(&nodes, 25 * SECOND);
+        assert_eq!(share(&nodes[0], 25 * SECOND).failures, failures, "{successes} successes, in a cluster");
+    }
+}
+
+#[test]
 fn after_a_visitor_has_merely_left_only_a_timeout_fails_a_check() {
     for (result, fails) in [(ERROR, false), (RequestFailure::Reset, false), (RequestFailure::Timeout, true)] {
         let evidence = Evidence::default();
