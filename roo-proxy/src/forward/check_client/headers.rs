@@ -1,5 +1,8 @@
-//! The headers of a check. They are those of an anonymous visitor on loopback, because an application may treat a request
-//! without them differently. For example, it redirects to HTTPS without `X-Forwarded-Proto`, even while its database is down.
+//! The headers of a check. They are those of an anonymous visitor, because an application may treat a request without them
+//! differently. For example, it redirects to HTTPS without `X-Forwarded-Proto`, even while its database is down.
+//!
+//! Only a route check names a visitor's address. A health path often admits only the proxy's network, and an application
+//! that trusts `X-Forwarded-For` would refuse the check.
 
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue};
@@ -11,6 +14,7 @@ use crate::router::Entry;
 use crate::upstream::Upstream;
 
 const CLIENT_IP: &str = "127.0.0.1";
+const CLIENT_HEADERS: [&str; 2] = ["x-forwarded-for", "x-real-ip"];
 
 type Headers = Vec<(HeaderName, HeaderValue)>;
 
@@ -20,7 +24,7 @@ pub(in crate::forward) struct CheckHeaders {
 }
 
 impl CheckHeaders {
-    /// Has the forwarding headers and the route's `headers.request`, except that `User-Agent` is always `agent`.
+    /// For a route check. Has the forwarding headers and the route's `headers.request`, except that `User-Agent` is always `agent`.
     ///
     /// `public_host` is the host that a visitor asks for. Without it, the headers that would contain it are left out, and
     /// `Host` defaults to the upstream's own.
@@ -31,18 +35,32 @@ impl CheckHeaders {
         path: &str,
         agent: &'static str,
     ) -> CheckHeaders {
-        let visit = Visit { entry, host: public_host, path, agent };
-        let upstream_host = upstream.destination.authority().to_string();
-        let mut others = visit.forwarding_headers(&upstream_host);
-        visit.apply_edits(&mut others);
+        Visit { entry, client_ip: Some(CLIENT_IP), host: public_host, path, agent }.headers(upstream)
+    }
 
-        let edited_host = others.iter().find(|(name, _)| name == HOST).and_then(|(_, value)| value.to_str().ok());
-        let host = edited_host.filter(|host| !host.is_empty()).or(public_host).map_or(upstream_host, str::to_owned);
-        others.retain(|(name, _)| name != HOST);
+    /// As [`CheckHeaders::new`], for a health check. `port` is the route's `health.port`.
+    pub(in crate::forward) fn for_health(
+        entry: &Entry,
+        upstream: &Upstream,
+        public_host: Option<&str>,
+        path: &str,
+        agent: &'static str,
+        port: Option<u16>,
+    ) -> CheckHeaders {
+        let visit = Visit { entry, client_ip: None, host: public_host, path, agent };
+        let mut headers = visit.headers(upstream);
 
-        let mut headers = CheckHeaders { host, others };
-        headers.set(vec![(USER_AGENT, HeaderValue::from_static(agent))]);
+        // The server at another port gets no visitors, and may refuse an edit such as `Authorization`. `Host` stays edited.
+        if port.is_some() {
+            headers.others = visit.forwarding_headers(&upstream.destination.authority().to_string());
+            headers.set_agent(agent);
+        }
+        headers.others.retain(|(name, _)| !CLIENT_HEADERS.contains(&name.as_str()));
         headers
+    }
+
+    fn set_agent(&mut self, agent: &'static str) {
+        self.set(vec![(USER_AGENT, HeaderValue::from_static(agent))]);
     }
 
     /// Replaces the headers of the same names.
@@ -67,25 +85,36 @@ pub(super) fn scheme_of(entry: &Entry) -> Scheme {
 /// The request that a check imitates.
 struct Visit<'a> {
     entry: &'a Entry,
+    client_ip: Option<&'static str>,
     host: Option<&'a str>,
     path: &'a str,
     agent: &'static str,
 }
 
 impl Visit<'_> {
+    fn headers(&self, upstream: &Upstream) -> CheckHeaders {
+        let upstream_host = upstream.destination.authority().to_string();
+        let mut others = self.forwarding_headers(&upstream_host);
+        self.apply_edits(&mut others);
+
+        let edited_host = others.iter().find(|(name, _)| name == HOST).and_then(|(_, value)| value.to_str().ok());
+        let host = edited_host.filter(|host| !host.is_empty()).or(self.host).map_or(upstream_host, str::to_owned);
+        others.retain(|(name, _)| name != HOST);
+
+        let mut headers = CheckHeaders { host, others };
+        headers.set_agent(self.agent);
+        headers
+    }
+
     /// A TCP or UDP route forwards no headers, and an application that expects no proxy may refuse them.
     fn forwarding_headers(&self, upstream_host: &str) -> Headers {
         let Some(key) = self.entry.key.as_ref().filter(|key| key.transport.is_none()) else { return Vec::new() };
         let scheme = key.origin.scheme;
         let port = key.origin.port.unwrap_or(scheme.default_port()).to_string();
 
-        let mut texts = vec![
-            ("x-forwarded-for", CLIENT_IP),
-            ("x-real-ip", CLIENT_IP),
-            ("x-forwarded-proto", scheme.as_str()),
-            ("x-forwarded-port", &port),
-            ("x-origin-host", upstream_host),
-        ];
+        let mut texts =
+            vec![("x-forwarded-proto", scheme.as_str()), ("x-forwarded-port", &port), ("x-origin-host", upstream_host)];
+        texts.extend(self.client_ip.into_iter().flat_map(|ip| CLIENT_HEADERS.map(|name| (name, ip))));
         texts.extend(self.host.map(|host| ("x-forwarded-host", host)));
         texts.into_iter().filter_map(|(name, text)| Some((HeaderName::from_static(name), text.parse().ok()?))).collect()
     }
@@ -101,7 +130,7 @@ impl Visit<'_> {
         }
     }
 
-    /// Fills in the placeholders. `None` if the value needs a user, a visitor's header, or a host that is not known:
+    /// Fills in the placeholders. `None` if the value needs a user, a visitor's header, or an address or host that is not known:
     /// an application may refuse an incomplete value, such as `Bearer` without a token.
     fn fill(&self, value: &HeaderValue) -> Option<HeaderValue> {
         let Some(pieces) = pieces(value) else { return Some(value.clone()) };
@@ -110,7 +139,7 @@ impl Visit<'_> {
         for piece in pieces.iter() {
             text.push_str(match piece {
                 Piece::Text(text) => text.as_str(),
-                Piece::ClientIp => CLIENT_IP,
+                Piece::ClientIp => self.client_ip?,
                 Piece::Host => without_port(self.host?),
                 Piece::Scheme => scheme_of(self.entry).as_str(),
                 Piece::Path => self.path.split_once('?').map_or(self.path, |(path, _)| path),

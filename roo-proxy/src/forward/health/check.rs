@@ -114,7 +114,7 @@ fn request<'a>(entry: &'a Entry, settings: &Health, upstream: &'a Upstream, path
     let own_host = settings.host.as_deref().map(str::to_owned);
     let public_host = own_host.clone().or_else(|| exact_host(entry));
 
-    let mut headers = CheckHeaders::new(entry, upstream, public_host.as_deref(), path, AGENT);
+    let mut headers = CheckHeaders::for_health(entry, upstream, public_host.as_deref(), path, AGENT, settings.port);
     headers.set(entry.route.get(keys::HEALTH_HEADERS));
     if let Some(host) = own_host {
         headers.host = host;

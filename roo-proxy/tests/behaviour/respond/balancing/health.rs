@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
 use roo_proxy::{Config, Explanation, InstanceState, InstanceView, Scheme};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ask, served_by, set_route};
 use crate::bench::{Bench, SOON, until};
@@ -241,35 +241,70 @@ async fn a_session_leaves_an_instance_whose_health_check_hangs() {
     .await;
 }
 
-#[tokio::test]
-async fn a_health_check_has_the_headers_of_a_visit_unless_its_own_replace_them() {
+/// The headers of the first check of `shop.test`. `route` makes the route from the upstream that receives the check.
+async fn headers_of_check(route: impl FnOnce(&Upstream) -> Value) -> HeaderMap {
     let (sender, mut checks) = tokio::sync::mpsc::unbounded_channel();
     let upstream = Upstream::serve(move |request: Request<Incoming>| {
         let _ = sender.send(request.headers().clone());
         async { Response::new(full("")) }
     });
     let upstream = upstream.await;
-    let set = json!({"X-Url": "{scheme}://{host}{path}", "X-Key": "visitor", "Host": "{header.X-Tenant}.internal"});
-    let route = json!({
-        "to": upstream.url(),
-        "headers": {"request": {"set": set}},
-        "health": {"path": "/up", "headers": {"X-Key": "check", "X-Real-IP": "192.0.2.1"}},
-    });
     let bench = Bench::with(Config::default());
-    bench.routes(&[("shop.test:https", route.to_string())]);
+    bench.routes(&[("shop.test:https", route(&upstream).to_string())]);
 
-    let headers = tokio::time::timeout(SOON, checks.recv()).await.unwrap().unwrap();
+    tokio::time::timeout(SOON, checks.recv()).await.unwrap().unwrap()
+}
+
+#[tokio::test]
+async fn a_health_check_has_the_headers_of_a_visit_unless_its_own_replace_them() {
+    let set = json!({"X-Url": "{scheme}://{host}{path}", "X-Key": "visitor", "Host": "{header.X-Tenant}.internal"});
+    let health = json!({"path": "/up", "headers": {"X-Key": "check", "X-Real-IP": "192.0.2.1"}});
+    let headers = headers_of_check(
+        |upstream| json!({"to": upstream.url(), "headers": {"request": {"set": set}}, "health": health}),
+    )
+    .await;
+
     for (name, value) in [
         ("host", "shop.test"),
         ("x-forwarded-proto", "https"),
         ("x-forwarded-host", "shop.test"),
-        ("x-forwarded-for", "127.0.0.1"),
         ("x-url", "https://shop.test/up"),
         ("x-key", "check"),
         ("x-real-ip", "192.0.2.1"),
     ] {
         assert_eq!(Vec::from_iter(headers.get_all(name)), [value], "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_health_check_names_no_visitor() {
+    for edits in [
+        json!({"set": {"X-Tenant": "blue"}}),
+        json!({"set": {"X-Real-IP": "{client_ip}", "True-Client-IP": "{client_ip}"}}),
+        json!({"add": {"X-Forwarded-For": "192.0.2.1", "X-Client": "for={client_ip}"}}),
+    ] {
+        let route = |upstream: &Upstream| json!({"to": upstream.url(), "headers": {"request": edits}, "health": {"path": "/up"}});
+        let headers = headers_of_check(route).await;
+
+        for name in ["x-forwarded-for", "x-real-ip", "true-client-ip", "x-client"] {
+            assert!(!headers.contains_key(name), "{edits}: {headers:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_health_check_of_another_port_has_the_host_of_its_route_and_no_other_edit() {
+    let application = nobody().await;
+    let edits = json!({"set": {"Authorization": "Bearer key", "Host": "shop.internal"}, "add": {"X-Tenant": "blue"}});
+    let headers = headers_of_check(|management| {
+        let health = json!({"path": "/up", "port": management.address.port(), "headers": {"X-Key": "check"}});
+        json!({"to": format!("http://{application}"), "headers": {"request": edits}, "health": health})
+    })
+    .await;
+
+    assert!(!headers.contains_key("authorization") && !headers.contains_key("x-tenant"), "{headers:?}");
+    assert_eq!(headers["host"], "shop.internal");
+    assert_eq!(headers["x-key"], "check");
 }
 
 #[tokio::test]
