@@ -90,7 +90,7 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
 }
 
 #[tokio::test]
-async fn a_new_installation_opens_the_raft_port_only_with_peers() -> Result<()> {
+async fn a_new_installation_opens_the_raft_port_only_with_a_secret_or_peers() -> Result<()> {
     grow_into_cluster("ipv4").await
 }
 

@@ -62,6 +62,8 @@ fn raft_that_needs_peers_leaves_loopback_with_any_setting_of_a_cluster() {
         (("ROO_SERVICE", "roo"), "0.0.0.0:6300"),
         (("ROO_ADVERTISE", "10.0.0.1"), "0.0.0.0:6300"),
         (("ROO_RAFT", ":7"), "0.0.0.0:7"),
+        (("ROO_SECRET", ""), "127.0.0.1:6300"),
+        (("ROO_SECRET", "0123456789abcdef0123456789abcdef"), "0.0.0.0:6300"),
     ] {
         let config = resolve(&no_data, &[("ROO_RAFT_NEEDS_PEERS", "true"), variable], &[]).expect("valid");
         assert_eq!(config.raft.to_string(), expected, "{variable:?}");

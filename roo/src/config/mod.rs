@@ -242,7 +242,8 @@ impl Config {
         });
         let api = reader.value("api", |text| address::listen(text, ip));
         let data_dir = reader.value("data-dir", |text| Ok(PathBuf::from(text)));
-        let raft_ip = if is_raft_local(reader, &data_dir) {
+        let secret = secret::read(reader);
+        let raft_ip = if is_raft_local(reader, &data_dir, secret.is_some()) {
             Ipv4Addr::LOCALHOST.into()
         } else if is_ipv6_cluster(reader, &data_dir) {
             proxy_ip
@@ -255,7 +256,6 @@ impl Config {
         let mut warnings = warnings::collect(&reader.sources);
         let is_original_stack = legacy::is_original_stack(reader, &mut warnings);
         let dead_after = if is_original_stack { legacy::DEAD_AFTER } else { reader.default("dead-after", duration) };
-        let secret = secret::read(reader);
         warnings.extend(secret.as_ref().and_then(|given| given.verbatim.clone()));
         let (trace, otlp) = otlp::read(reader, &mut warnings);
         Self {
@@ -374,8 +374,11 @@ fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) 
 }
 
 /// Whether `--raft-needs-peers` applies: neither a setting nor the stored data says that other nodes will connect.
-fn is_raft_local(reader: &mut Reader<'_>, data_dir: &Path) -> bool {
+///
+/// A cluster's first node may have the secret and no peers. After a reinstallation, the others must still reach it.
+fn is_raft_local(reader: &mut Reader<'_>, data_dir: &Path, has_secret: bool) -> bool {
     reader.value("raft-needs-peers", boolean)
+        && !has_secret
         && !has_cluster_setting(reader)
         && roo_kv::other_members(data_dir).is_none()
 }

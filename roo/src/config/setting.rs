@@ -198,7 +198,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default(":6299").in_dev("127.0.0.1:6299"),
     LISTENERS.setting("raft", "ADDR", "Raft listener for the other nodes")
         .original(&["Cluster", "Binding"]).default(":6300").in_dev("127.0.0.1:6300"),
-    LISTENERS.setting("raft-needs-peers", "BOOL", "Keep a single node's Raft listener on loopback unless --peers, --dns, --service, --advertise or --raft is set")
+    LISTENERS.setting("raft-needs-peers", "BOOL", "Keep the Raft listener on loopback unless a secret, --peers, --dns, --service, --advertise or --raft is set")
         .switch().default("false"),
     LISTENERS.setting("default-sni", "NAME", "Serve this host's certificate to clients that send no SNI or an unknown one")
         .text().if_unset("none, the handshake fails").see("../how-to/routing.md#sni-and-the-default-certificate"),

@@ -76,7 +76,8 @@ echo "a second node joins"
 cli node1 secret show >roo.secret
 kill "$!"
 wait "$!"
-printf '%s\n' "ROO_PEERS=${network}2" "ROO_SECRET_FILE=$PWD/roo.secret" >>node1/etc/default/roo
+echo "ROO_SECRET_FILE=$PWD/roo.secret" >>node1/etc/default/roo
+[ "$2" = ipv4 ] || echo "ROO_PEERS=${network}2" >>node1/etc/default/roo
 start node1
 [ "$(open_ports node1)" = "80 443 6300" ]
 
