@@ -219,6 +219,31 @@ impl Condition {
         self.leaves().iter().any(|leaf| matches!(leaf, Path(_) | Regex(_)))
     }
 
+    /// The path of any file that it takes only with a final slash, as `^/uploads/(.*/)?$` does for `/uploads/a.png`.
+    ///
+    /// Many applications ignore a final slash, so Roo lets the guards of such a condition cover the file too.
+    pub fn file_taken_as_directory(&self) -> Option<String> {
+        let start = |leaf: &Self| {
+            let Regex(own) = leaf else { return None };
+            let anchored = format!("^{}", pattern::split_flag(own.as_str()).1.trim_start_matches('^'));
+            Some(pattern::literal_start(&anchored).unwrap_or_default().0.trim_end_matches('/').to_owned())
+        };
+        let starts = self.leaves().into_iter().filter_map(start).filter(|it| it.is_empty() || it.starts_with('/'));
+        let mut files = starts.flat_map(|start| ["a.png", "a/a.png", "a", "1"].map(|name| format!("{start}/{name}")));
+        files.find(|file| !self.may_take(&[file]) && self.may_take(&[file, &format!("{file}/")]))
+    }
+
+    /// Whether it may hold for a request with the first of these paths. The others count as its spellings, except in a negation.
+    pub(super) fn may_take(&self, paths: &[&str]) -> bool {
+        match self {
+            All(parts) => parts.iter().all(|part| part.may_take(paths)),
+            Any(parts) => parts.iter().any(|part| part.may_take(paths)),
+            Path(_) | Regex(_) => paths.iter().any(|path| Self::exact(path).implies(self)),
+            Not(inner) => !Self::exact(paths[0]).implies(inner),
+            Field(..) | Host(_) | HostRegex(_) | Unknown(_) => true,
+        }
+    }
+
     /// The conditions in it that have no parts.
     pub(super) fn leaves(&self) -> Vec<&Self> {
         match self {

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::rule::{self, GUARDS};
-use super::{items, members, texts};
+use super::{items, members, quoted, texts};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Proxy {
@@ -38,6 +38,17 @@ pub(super) const EXPIRES: &str = "`expires` sends only `Cache-Control`, and leav
 pub(super) const NOT_CLEANED: &str =
     "a path with `//`, `..`, `;` or needless escapes may get an error, or reach the upstream as it was sent";
 pub(super) const NO_LOGIN: &str = "a request that is refused after a login gets the refusal at once, instead of 401";
+
+/// Continues a sentence about an expression for which `file` is the result of
+/// [`file_taken_as_directory`](crate::condition::Condition::file_taken_as_directory).
+#[must_use]
+pub fn guarded_directories(file: &str) -> String {
+    let [file, directory] = [file, &format!("{file}/")].map(quoted);
+    format!(
+        "guards {directory}, so Roo does not serve paths such as {file}, but redirects them there; guard these paths too, \
+         or name the directories"
+    )
+}
 
 /// The general differences from Traefik of each site, such as `https://shop.example`, in a converted route file.
 #[must_use]
@@ -129,6 +140,18 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
         (
             nginx && has("/rate_limit"),
             "each rule counts its rate limit by itself and answers 429, and a burst is not delayed",
+        ),
+        (
+            nginx && has("/max_in_flight_per_client"),
+            "each rule counts a client's requests in flight by itself and answers 429, and an IPv6 /64 is one client",
+        ),
+        (
+            nginx && has("/standby"),
+            "a backup gets no requests while another server is only frozen or busy; add a health check",
+        ),
+        (
+            has("/accel_redirect"),
+            "`X-Accel-Redirect` reaches only the directories of `internal` locations, and follows no link out of them",
         ),
         (caddy && any(&keeps_host), "an HTTPS upstream gets the client's `Host`; set another with `header_up`"),
     ];

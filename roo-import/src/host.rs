@@ -50,6 +50,12 @@ impl HostPattern {
         self.host.is_none() && !self.matches_all(".example")
     }
 
+    /// The wildcard that it amounts to, if it also matches deeper names, which that wildcard does not cover.
+    pub fn shallow_wildcard(&self) -> Option<&str> {
+        let host = self.host.as_deref()?;
+        self.regex.is_match(format!("a.b{}", host.strip_prefix('*')?).as_bytes()).then_some(host)
+    }
+
     fn matches_all(&self, parent: &str) -> bool {
         ["a", "some-name"].iter().all(|label| self.regex.is_match(format!("{label}{parent}").as_bytes()))
     }

@@ -13,7 +13,7 @@ const DUMP: &str = include_str!("../../fuzz/inputs/nginx/dump");
 const CADDY: &str = include_str!("../../fuzz/inputs/caddy/site");
 const PASS: &str = "proxy_pass http://app;";
 
-fn nginx(text: &str) -> Result<Import, String> {
+pub(super) fn nginx(text: &str) -> Result<Import, String> {
     convert_nginx(&[("site.conf".into(), text.into())], &Users, &fuzz::options()).inspect(fuzz::check)
 }
 
@@ -118,7 +118,7 @@ fn an_internal_location_does_not_redirect_to_its_final_slash() {
 }
 
 /// The first rule for `path`. All conditions must be about the path.
-fn rule_for<'a>(import: &'a Import, path: &str) -> &'a Value {
+pub(super) fn rule_for<'a>(import: &'a Import, path: &str) -> &'a Value {
     fn holds(condition: &Value, path: &str) -> bool {
         members(condition).all(|part| match part {
             ("regex", own) => regex::bytes::Regex::new(own.as_str().unwrap()).unwrap().is_match(path.as_bytes()),
@@ -253,6 +253,26 @@ fn a_difference_that_visitors_notice_is_reported() {
     for (body, warning) in [
         ("expires @15h;", "clients cache less"),
         ("types { text/plain html; }", "replaces all media types"),
+        ("location /docs { default_type text/html; }", "download a file without a known extension"),
+        (r"location ~ ^/feeds/\w+$ { default_type text/xml; }", "download a file without a known extension"),
+        ("default_type text/html;", "download a file without a known extension"),
+        ("location ~ ^/uploads/(.*/)?$ { return 403; }", "does not serve paths such as `/uploads/a.png`"),
+        ("location ~* /uploads/.*/$ { deny all; }", "does not serve paths such as `/uploads/a.png`"),
+        (r"location ~ ^/o/\d+/$ { allow ::1; deny all; proxy_pass http://a; }", "does not serve paths such as `/o/1`"),
+        ("location = /reproxy { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/reproxy` does not work"),
+        ("location = /file { internal; alias /srv/file; }", "`X-Accel-Redirect` to `/file` does not work"),
+        ("location /s3/ { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/s3/` does not work"),
+        ("location /p/ { internal; alias /srv/p/; expires 1d; }", "is left out for downloads"),
+        (
+            "location /a/ { proxy_pass http://a; proxy_set_header X-Forwarded-Host $the_host/docs; }",
+            "write `$host/docs`, which becomes `{host}/docs`",
+        ),
+        ("error_page 500 https://status.test;", "let the application redirect"),
+        (
+            "location /a/ { auth_request /check; error_page 401 = @login; proxy_pass http://a; }
+             location = /check { internal; proxy_pass http://auth/check; } location @login { return 302 /login; }",
+            "an endpoint in `auth_request` that redirects",
+        ),
         ("error_page 500 /sorry.html;", "status 500 does not lead to `/sorry.html`"),
         ("error_page 500 /50x.html; fastcgi_intercept_errors on;", "the application's own error"),
         ("autoindex on; autoindex_format json;", "as HTML"),

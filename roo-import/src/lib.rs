@@ -48,6 +48,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub use caddy::convert_caddy;
+#[doc(hidden)]
+pub use general::guarded_directories;
 pub use general::traefik_differences;
 pub use nginx::convert_nginx;
 use serde_json::Value;

@@ -96,6 +96,7 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
             continue;
         }
         report_loops(context, origin, rules, sites);
+        report_guarded_directories(context, origin, rules);
 
         let rules = if has_php { without_sources(context, rules) } else { rules.clone() };
         let documents = documents(context, &rules);
@@ -142,6 +143,23 @@ fn report_loops(context: &Context<'_>, origin: &Origin, rules: &Rules, sites: &S
             let fault = format!("{}: the upstream {} is a site of this import", rule.place, super::quoted(url));
             let fix = "Roo does not connect to itself, and answers 502; give this rule the destination of that site";
             context.for_site(origin, || context.warn(format!("{fault}. {fix}")));
+        }
+    }
+}
+
+/// Warns of each rule that guards the URLs of directories, and thereby keeps visitors from the files beside them.
+fn report_guarded_directories(context: &Context<'_>, origin: &Origin, rules: &Rules) {
+    for guard in rules.iter().filter(|rule| rule.document.get("closed").is_none()) {
+        let Some(file) = guard.when.file_taken_as_directory() else { continue };
+        let serving = rules.iter().find(|rule| rule.when.may_take(&[&file]));
+        let is_lost = serving.map(|rule| &rule.document).is_some_and(|serving| {
+            let lacks = |name: &str| guard.document.get(name).is_some_and(|own| serving.get(name) != Some(own));
+            !rule::refuses(serving)
+                && (rule::refuses(&guard.document) || GUARDS.into_iter().chain(["rate_limit"]).any(lacks))
+        });
+        if is_lost {
+            let warning = format!("{}: the expression {}", guard.place, general::guarded_directories(&file));
+            context.for_site(origin, || context.warn(warning));
         }
     }
 }
@@ -271,6 +289,8 @@ fn valid(rule: &Rule) -> Value {
 
 fn node_settings(context: &Context<'_>, routes: &Map<String, Value>) {
     let roots = routes.values().filter_map(|route| rule::directory(route).or(route["files"]["root"].as_str()));
+    let downloads = routes.values().flat_map(|route| members(&route["accel_redirect"]));
+    let roots = roots.chain(downloads.map(|(_, directory)| text(directory)));
     let urls = routes.values().flat_map(rule::destinations);
     let sockets =
         urls.filter_map(|url| Path::new(url.trim_start_matches("fastcgi+").strip_prefix("unix:")?).parent()?.to_str());

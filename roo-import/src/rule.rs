@@ -83,9 +83,10 @@ pub(super) fn refuses(document: &Value) -> bool {
     document["respond"]["status"].as_u64() >= Some(400) || document.get("closed").is_some()
 }
 
-/// The URLs in `to`.
+/// The URLs in `to` and in `standby`.
 pub(super) fn destinations(document: &Value) -> impl Iterator<Item = &str> {
-    let listed = items(&document["to"]).iter().map(|to| text(to.get("url").unwrap_or(to)));
+    let listed = items(&document["to"]).iter().chain(items(&document["standby"]));
+    let listed = listed.map(|to| text(to.get("url").unwrap_or(to)));
     listed.chain(document["to"].as_str())
 }
 
@@ -136,7 +137,7 @@ pub(super) fn guarded(mut document: Value, guards: &Value) -> Result<Value, Stri
         match (name, &mut document[name]) {
             (_, own) if own.is_null() || own == value => *own = value.clone(),
             ("rate_limit" | "deny_clients", own) => items(value).iter().for_each(|item| push(own, item.clone())),
-            ("max_body_bytes", own) => *own = own.as_u64().min(value.as_u64()).into(),
+            ("max_body_bytes" | "max_in_flight_per_client", own) => *own = own.as_u64().min(value.as_u64()).into(),
             _ => return Err(format!("has two different values for `{name}` on one request; keep one")),
         }
     }

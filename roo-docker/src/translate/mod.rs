@@ -161,6 +161,8 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod closed_tests;
 #[cfg(test)]
+mod file_tests;
+#[cfg(test)]
 mod static_tests;
 #[cfg(test)]
 mod stream_tests;

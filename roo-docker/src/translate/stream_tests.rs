@@ -29,7 +29,7 @@ fn tcp_and_udp_routers_become_routes() {
             "tcp://a.example:443 | tcp://b.example:443",
         ),
         (
-            r"r.db.rule=HostSNIRegexp(`^.+\.a\.example$`); r.db.tls=true; r.db.entrypoints=db,admin",
+            r"r.db.rule=HostSNIRegexp(`^[^.]+\.a\.example$`); r.db.tls=true; r.db.entrypoints=db,admin",
             "tcp://*.a.example:5432 terminate_tls=true | tcp://*.a.example:8443 terminate_tls=true",
         ),
         ("r.db.rule=HostSNI(`*`) && (ClientIP(`::1`) || ClientIP(`::2`))", "tcp://*:5432 allow_clients=[::1,::2]"),

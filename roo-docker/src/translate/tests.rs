@@ -60,7 +60,7 @@ fn rules_become_hosts_paths_and_conditions() {
         ("Host(`a.example`) && (PathPrefix(`/x`) || PathPrefix(`/y/`))", &["a.example/x/", "a.example/y/"]),
         ("HostRegexp(`{sub:[a-z0-9-]+}.a.example`)", &["*.a.example"]),
         (r"HostRegexp(`^(a|bc?)\.example$`)", &["a.example", "b.example", "bc.example"]),
-        (r"HostRegexp(`^.+\.a\.example$`)", &["*.a.example"]),
+        (r"HostRegexp(`^[^.]+\.a\.example$`)", &["*.a.example"]),
         ("Host(`a.example`) && Path(`/x`)", &["a.example/x/;web match={exact:/x} priority=31"]),
         ("Host(`a.example`) && !Method(`PUT`)", &["a.example/;web match={not:[{methods:[PUT]}]} priority=35"]),
         ("Host(`a.example`) && Path(`/{id:[0-9]{2}}`)", &["a.example/;web match={regex:^/(?:[0-9]{2})$} priority=43"]),
@@ -143,6 +143,44 @@ fn service_options_and_limits_are_translated() {
     let expected = "rate_limit.rate=5/1s rate_limit.burst=1 max_in_flight=7 max_body_bytes=1000 compress=true sticky.cookie=id \
                     health.path=/up error_pages.url=http://tasks.web:80/{status}.html";
     assert!(expected.split(' ').all(|setting| routes[0].contains(setting)), "{routes:?}");
+}
+
+#[test]
+fn a_limit_on_requests_in_flight_is_shared_only_if_traefik_shares_it() {
+    for (criterion, field, warning) in [
+        ("requestHost=true", "max_in_flight=2", None),
+        ("ipStrategy.depth=0", "max_in_flight_per_client=2", None),
+        ("ipStrategy.depth=1", "max_in_flight_per_client=2", Some("--trusted-proxies")),
+        ("requestHeaderName=X-Key", "", Some("the limit is left out")),
+    ] {
+        let criterion = format!("m.few.inflightreq.sourceCriterion.{criterion}");
+        let (routes, problems) = site(&["r.web.middlewares=few", "m.few.inflightreq.amount=2", &criterion]);
+        assert_eq!(routes, [format!("https://a.example {field}").trim()], "{criterion}");
+        assert_eq!(problems.len(), usize::from(warning.is_some()), "{problems:?}");
+        assert!(problems.concat().contains(warning.unwrap_or_default()), "{problems:?}");
+    }
+}
+
+#[test]
+fn a_rule_that_loses_requests_is_reported() {
+    let guard = ["r.web.middlewares=lan", "m.lan.ipallowlist.sourcerange=::1"];
+    let directories = "r.web.rule=Host(`a.example`) && PathRegexp(`^/uploads/(.*/)?$`)";
+    let tcp = [
+        r"traefik.tcp.routers.db.rule=HostSNIRegexp(`^.+\.a\.example$`)",
+        "traefik.tcp.routers.db.entrypoints=db",
+        "traefik.tcp.routers.db.tls.passthrough=true",
+        "traefik.tcp.services.db.loadbalancer.server.port=5432",
+    ];
+    for (lines, warning) in [
+        (&[r"r.web.rule=HostRegexp(`^.+\.a\.example$`)"][..], "'*.a.example', which covers one label"),
+        (&["r.web.rule=HostRegexp(`{sub:.+}.a.example`)"], "covers one label"),
+        (&tcp, "covers one label"),
+        (&[directories, guard[0], guard[1]], "does not serve paths such as `/uploads/a.png`"),
+    ] {
+        let (_, problems) = site(lines);
+        assert!(matches!(&problems[..], [only] if only.contains(warning)), "{lines:?}: {problems:?}");
+    }
+    assert_eq!(site(&[directories]).1, [""; 0]);
 }
 
 #[test]

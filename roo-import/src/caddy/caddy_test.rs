@@ -337,3 +337,24 @@ fn a_health_check_is_reported_if_roo_sends_another_request() {
         assert_eq!(import.warnings.concat().contains("`health_checks`"), is_reported, "{field}: {import:?}");
     }
 }
+
+#[test]
+fn the_later_upstreams_of_lb_policy_first_become_the_standby() {
+    for (backups, passive, warning) in [
+        (&["b:1"][..], json!({ "fail_duration": 30 }), None),
+        (&["b:1", "c:1"], Value::Null, Some("share the requests")),
+        (&["b:1"], json!({ "unhealthy_status": [500] }), Some("does not switch to the backup")),
+    ] {
+        let mut handler = proxy();
+        backups.iter().for_each(|dial| crate::push(&mut handler["upstreams"], json!({ "dial": dial })));
+        handler["load_balancing"] = json!({ "selection_policy": { "policy": "first" } });
+        handler["health_checks"] = json!({ "passive": passive });
+
+        let import = caddy(&json!([{ "handle": [handler] }]));
+        let standby: Value = backups.iter().map(|dial| format!("http://{dial}")).collect();
+        assert_eq!([&rules(&import)[0]["to"], &rules(&import)[0]["standby"]], [&json!("http://app:1"), &standby]);
+        let messages = specific(&import, "shop.test");
+        assert_eq!(messages.len(), usize::from(warning.is_some()), "{messages:?}");
+        assert!(messages.iter().zip(warning).all(|(message, warning)| message.contains(warning)), "{messages:?}");
+    }
+}

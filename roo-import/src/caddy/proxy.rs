@@ -95,15 +95,7 @@ impl State<'_> {
             "uri_hash" => document["hash_by"] = "path".into(),
             "header" => document["hash_by"] = format!("header:{}", text(&policy["field"])).into(),
             "cookie" => document["sticky"] = true.into(),
-            "first" => {
-                if let Some(first) = items(&document["to"]).first().cloned() {
-                    self.site.context.warn(self.site.fault(
-                        "lb_policy",
-                        "has backups, which are left out; add them to `to` if they may share the requests",
-                    ));
-                    document["to"] = first;
-                }
-            }
+            "first" => self.add_standby(handler, document),
             _ => {
                 self.site.context.warn(self.site.fault(
                     "lb_policy",
@@ -129,6 +121,22 @@ impl State<'_> {
             let health = &mut document["health"];
             *(if name.eq_ignore_ascii_case("host") { &mut health["host"] } else { &mut health["headers"][name] }) =
                 values[0].clone();
+        }
+    }
+
+    /// For `lb_policy first`: all upstreams but the first become the standby.
+    fn add_standby(&self, handler: &Value, document: &mut Value) {
+        let [first, others @ ..] = &items(&document["to"]).to_vec()[..] else { return };
+        (document["to"], document["standby"]) = (first.clone(), others.into());
+
+        let warn = |directive: &str, fault: &str| self.site.context.warn(self.site.fault(directive, fault));
+        if others.len() > 1 {
+            warn("lb_policy", "has several backups, which share the requests in Roo; keep one if their order matters");
+        }
+        for (name, _) in
+            members(&handler["health_checks"]["passive"]).filter(|(name, _)| name.starts_with("unhealthy_"))
+        {
+            warn(name, "does not switch to the backup; set `health_uri`");
         }
     }
 

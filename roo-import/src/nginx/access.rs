@@ -135,7 +135,23 @@ impl State<'_> {
             }
             push(&mut limits["rate_limit"], own);
         }
+
+        let per_client = self.all(&["limit_conn"]).into_iter().map(|limit| self.client_limit(limit));
+        if let Some(max) = per_client.collect::<Result<Vec<_>, _>>()?.into_iter().min() {
+            limits["max_in_flight_per_client"] = max.into();
+        }
         Ok(limits)
+    }
+
+    /// The number of a `limit_conn` whose zone counts by the client's address.
+    fn client_limit(&self, limit: &Directive) -> Result<u32, String> {
+        let zone = self.http.definition("limit_conn_zone", limit.arg(0));
+        let zone = zone.ok_or_else(|| limit.fault("names a zone that is not here; import the output of `nginx -T`"))?;
+        if !matches!(zone.arg(0), "$binary_remote_addr" | "$remote_addr") {
+            let fix = "remove it, or leave all such limits out with --ignore limit_conn";
+            return Err(limit.fault(format!("counts by {}, and not by address; {fix}", quoted(zone.arg(0)))));
+        }
+        limit.arg(1).parse().map_err(|_| limit.fault(format!("is {}; write a number such as 10", quoted(limit.arg(1)))))
     }
 
     pub(super) fn client_tls(&self) -> Result<Option<Value>, String> {

@@ -51,12 +51,32 @@ impl<'a> State<'a> {
             let lost: Vec<_> =
                 page.args.iter().filter(|it| it.parse::<u16>().is_ok() && !is_kept(it)).map(String::as_str).collect();
             if let (false, Some(target)) = (lost.is_empty(), page.args.last()) {
+                let fix = match self.redirects_client(page, target) {
+                    false => "see `error_pages`",
+                    true if lost == ["401"] && self.guards["auth"].get("forward").is_some() => {
+                        "name an endpoint in `auth_request` that redirects to the login page itself"
+                    }
+                    true => "Roo cannot redirect after an error, so let the application redirect",
+                };
                 let (target, lost) = (quoted(target), lost.join(", "));
-                self.context.warn(page.fault(format!(
-                    "is left out, so status {lost} does not lead to {target}{effect}; see `error_pages`"
-                )));
+                self.context.warn(
+                    page.fault(format!("is left out, so status {lost} does not lead to {target}{effect}; {fix}")),
+                );
             }
         }
+    }
+
+    /// Whether an `error_page` ends in a redirect: by its own URL or status, or by the location `target`.
+    fn redirects_client(&self, page: &Directive, target: &str) -> bool {
+        let redirects = |it: &Directive| match it.name.as_str() {
+            "return" => it.arg(0).starts_with("30") || it.arg(0).contains("://"),
+            "rewrite" => it.has("redirect") || it.has("permanent") || it.arg(1).contains("://"),
+            _ => false,
+        };
+        let mut locations = named(&self.server.block, "location").filter(|it| it.has(target));
+        target.contains("://")
+            || page.args.iter().any(|it| it.starts_with("=30"))
+            || locations.any(|location| location.block.iter().any(redirects))
     }
 
     /// What a request gets if none of the files exists.

@@ -5,7 +5,7 @@ use crate::{Context, is_listed, quoted};
 
 const TRANSLATED: &str = "location if set rewrite return break listen server_name ssl ssl_protocols ssl_verify_client \
     ssl_client_certificate ssl_reject_handshake allow deny satisfy auth_basic auth_basic_user_file auth_request internal \
-    limit_except limit_req client_max_body_size add_header gzip default_type root alias index try_files autoindex \
+    limit_except limit_req limit_conn client_max_body_size add_header gzip default_type root alias index try_files autoindex \
     error_page proxy_pass proxy_set_header proxy_hide_header proxy_redirect proxy_read_timeout proxy_connect_timeout \
     proxy_ssl_verify proxy_ssl_name proxy_ssl_trusted_certificate grpc_pass grpc_set_header grpc_hide_header \
     grpc_read_timeout grpc_connect_timeout fastcgi_pass fastcgi_param fastcgi_hide_header fastcgi_read_timeout \
@@ -24,7 +24,7 @@ const HARMLESS: &str = "user pid daemon env events load_module master_process pc
     ssl_ecdh_curve ssl_session_* ssl_stapling* ssl_buffer_size ssl_early_data ssl_password_file proxy_http_version \
     proxy_ssl_server_name proxy_ssl_protocols proxy_ssl_ciphers proxy_ssl_session_reuse proxy_headers_hash_* \
     fastcgi_split_path_info fastcgi_keep_conn uwsgi_param limit_req_status limit_req_log_level \
-    limit_conn_zone limit_conn_status limit_conn_log_level real_ip_* geo geoip* split_clients \
+    limit_conn_status limit_conn_log_level real_ip_* geo geoip* split_clients \
     sub_filter_* valid_referers";
 
 /// The same, after a module's name such as `proxy_`. `next_upstream` and `intercept_errors` are reported where they matter.
@@ -60,7 +60,7 @@ const TLS_PARAMETERS: &str = "options ciphersuites cipherstring curves groups ec
 
 /// Switches that do nothing with this value.
 const DEFAULTS: [(&str, &str); 2] = [
-    ("off", "ssi modsecurity disable_symlinks proxy_store limit_req_dry_run pagespeed"),
+    ("off", "ssi modsecurity disable_symlinks proxy_store limit_req_dry_run limit_conn_dry_run pagespeed"),
     ("on", "merge_slashes proxy_pass_request_headers"),
 ];
 

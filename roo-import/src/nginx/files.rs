@@ -266,7 +266,10 @@ impl<'a> State<'a> {
         let (modifier, path) = modifier_and_path(self.location());
         let lacks_extension =
             modifier == "=" && path.rsplit('/').next().is_some_and(|it| !it.is_empty() && !it.contains('.'));
-        let sets_default = named(&self.location().block, "default_type").next().is_some();
+        // An inherited `application/octet-stream` is Roo's own default.
+        let is_own =
+            named(&self.location().block, "default_type").next().is_some() && self.location().name == "location";
+        let changed_default = self.get("default_type").filter(|_| is_own || default != "application/octet-stream");
 
         if let Some(charset) = self.other_charset() {
             for (extension, name) in TEXT_TYPES {
@@ -283,8 +286,17 @@ impl<'a> State<'a> {
                 );
                 ACTIVE_EXTENSIONS.iter().for_each(|name| document["files"]["types"][name] = default.into());
             }
-            None if !(lacks_extension && sets_default) => {}
             _ if document.pointer("/headers/response/set/Content-Type").is_some() => {}
+            None if changed_default.is_none() || !lacks_extension => {
+                // A location for certain extensions only inherits the directive, and has no use for it.
+                let matters = default != "application/octet-stream" && (is_own || matches!(modifier, "" | "^~"));
+                if let Some(directive) = changed_default.filter(|_| matters) {
+                    self.context.warn(directive.fault(
+                        "is left out, so browsers download a file without a known extension; give each such file an \
+                         exact location, or list its extension in `types`",
+                    ));
+                }
+            }
             _ => document["headers"]["response"]["set"]["Content-Type"] = default.into(),
         }
 

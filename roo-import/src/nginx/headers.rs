@@ -154,7 +154,13 @@ impl State<'_> {
             let placeholders = value.with_placeholders();
             let is_copy = placeholders.as_ref().is_ok_and(|it| it.eq_ignore_ascii_case(&format!("{{header.{name}}}")));
             if is_forwarding && (is_copy || placeholders.is_err()) {
-                warn("gets Roo's own value; to keep that of a load balancer, set --trusted-proxies");
+                match &value.0[..] {
+                    [_, .., Piece::Text(rest)] if name.eq_ignore_ascii_case("x-forwarded-host") => {
+                        let [before, after] = ["$host", "{host}"].map(|host| quoted(&format!("{host}{rest}")));
+                        warn(&format!("gets Roo's own value; write {before}, which becomes {after}"));
+                    }
+                    _ => warn("gets Roo's own value; to keep that of a load balancer, set --trusted-proxies"),
+                }
                 continue;
             }
             let is_lost =

@@ -235,10 +235,7 @@ impl<'a> State<'a> {
         }
 
         if let Some(internal) = self.get("internal").filter(|_| !self.is_internal) {
-            // The others are the targets of error pages, rewrites and subrequests.
-            if modifier_and_path(location).0 != "=" && !modifier_and_path(location).1.contains("php") {
-                self.context.warn(internal.fault("answers 404; Roo does not follow X-Accel-Redirect"));
-            }
+            self.report_internal(internal);
             return self.answer(rule::status(404));
         }
         if let Some(status) = named(&location.block, "stub_status").next() {

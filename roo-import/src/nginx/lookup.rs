@@ -21,7 +21,7 @@ pub(super) const PATH: &str = "{path}";
 pub(super) const DIRECTORY: &str = "{path}/";
 /// Marks a document that serves a file of an `internal` location.
 pub(super) const INTERNAL: &str = "internal";
-const LIMITS: [&str; 2] = ["rate_limit", "max_body_bytes"];
+const LIMITS: [&str; 3] = ["rate_limit", "max_in_flight_per_client", "max_body_bytes"];
 
 const NOT_SUPPORTED: &str =
     "has a fallback for missing files that Roo lacks; use a file, a script, or an upstream for the same path";
@@ -202,7 +202,7 @@ impl State<'_> {
     pub(super) fn with_upstream(&self, document: &Value, other: &Value, cause: &Directive) -> Option<Value> {
         let server = |it: &Value| {
             let scripts = it["fastcgi"]["root"].as_str().or(root(it)).filter(|_| rule::is_php(it));
-            (it["to"].clone(), it["fastcgi"]["params"].clone(), scripts.map(str::to_owned))
+            ([it["to"].clone(), it["standby"].clone()], it["fastcgi"]["params"].clone(), scripts.map(str::to_owned))
         };
         if has_fallback(document) {
             self.compare_headers(document, &other["headers"]["response"], cause);

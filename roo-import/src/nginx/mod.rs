@@ -3,6 +3,7 @@
 mod access;
 mod content;
 mod directives;
+mod downloads;
 mod files;
 mod headers;
 mod locations;
@@ -13,6 +14,8 @@ mod script;
 mod servers;
 mod subrequest;
 mod syntax;
+#[cfg(test)]
+mod upstream_test;
 mod variables;
 
 use std::collections::{BTreeMap, HashMap};
@@ -99,7 +102,9 @@ impl Http {
             "server" => return self.servers.push(directive),
             "upstream" => directive.arg(0),
             "map" => directive.arg(1).trim_start_matches('$'),
-            "limit_req_zone" => directive.option("zone=").and_then(|zone| zone.split(':').next()).unwrap_or_default(),
+            "limit_req_zone" | "limit_conn_zone" => {
+                directive.option("zone=").and_then(|zone| zone.split(':').next()).unwrap_or_default()
+            }
             _ => return self.settings.push(directive),
         };
         self.definitions.insert((directive.name.clone(), defined.to_ascii_lowercase()), directive);

@@ -161,28 +161,30 @@ impl State<'_> {
             self.context.warn(charset.fault("is not added to the upstream's responses; send it from the application"));
         }
         let is_unusual = |it: &&Directive| it.args.iter().any(|case| is_listed("off http_* non_idempotent", case));
-        if let Some(retry) = self.get(&own("next_upstream")).filter(|it| is_unusual(it) && document["to"].is_array()) {
+        let has_several = rule::destinations(&document).count() > 1;
+        if let Some(retry) = self.get(&own("next_upstream")).filter(|it| is_unusual(it) && has_several) {
             self.context.warn(retry.fault("is left out, so Roo's own rules for retries apply"));
         }
         for hidden in self.all(&[&own("hide_header")]) {
             rule::edit_header(&mut document, "response", "remove", hidden.arg(0), &Template::default())?;
         }
+        self.add_downloads(&mut document, pass)?;
         Ok(document)
     }
 
     fn group(&self, group: &Directive, url: &dyn Fn(&str) -> Result<String, String>) -> Result<Value, String> {
         self.context.spend(group.block.len())?;
 
-        let mut servers = Vec::new();
+        let (mut servers, mut backups) = (Vec::new(), Vec::new());
         let mut balance = None;
         for line in &group.block {
             match (line.name.as_str(), line.arg(0)) {
                 ("server", _) if line.has("down") => {}
-                ("server", _) if line.has("backup") => self.context.warn(line.fault("is a backup, and is left out")),
                 ("server", address) => {
                     let port = if address.contains(':') && !address.ends_with(']') { "" } else { ":80" };
                     let weight = line.option("weight=").and_then(|weight| weight.parse::<u32>().ok());
-                    servers.push((url(&format!("{address}{port}"))?, u64::from(weight.unwrap_or(1).max(1))));
+                    let list = if line.has("backup") { &mut backups } else { &mut servers };
+                    list.push((url(&format!("{address}{port}"))?, u64::from(weight.unwrap_or(1).max(1))));
                 }
                 ("least_conn", _) => balance = Some(("balance", "least-requests")),
                 ("ip_hash", _) | ("hash", "$remote_addr" | "$binary_remote_addr") => {
@@ -194,16 +196,28 @@ impl State<'_> {
             }
         }
 
-        let most = servers.iter().map(|(_, weight)| *weight).max().unwrap_or(1);
-        let is_even = servers.iter().all(|(_, weight)| *weight == most);
-        let weighted = |(url, weight): (String, u64)| match is_even {
-            true => url.into(),
-            false => json!({ "url": url, "weight": (weight * 100).div_ceil(most.max(100)) }),
-        };
-        let mut document = rule::to(servers.into_iter().map(weighted).collect());
+        // If all other servers are marked `down`, the backups get every request.
+        if servers.is_empty() {
+            servers = std::mem::take(&mut backups);
+        }
+        let mut document = rule::to(weighted(servers));
+        if !backups.is_empty() {
+            document["standby"] = weighted(backups).into();
+        }
         balance.into_iter().for_each(|(field, value)| document[field] = value.into());
         Ok(document)
     }
+}
+
+/// The destinations for URLs with nginx's weights.
+fn weighted(servers: Vec<(String, u64)>) -> Vec<Value> {
+    let most = servers.iter().map(|(_, weight)| *weight).max().unwrap_or(1);
+    let is_even = servers.iter().all(|(_, weight)| *weight == most);
+    let destination = |(url, weight): (String, u64)| match is_even {
+        true => url.into(),
+        false => json!({ "url": url, "weight": (weight * 100).div_ceil(most.max(100)) }),
+    };
+    servers.into_iter().map(destination).collect()
 }
 
 /// Reads times such as `90`, `500ms` and `1m30s`.

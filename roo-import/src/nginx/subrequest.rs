@@ -54,6 +54,9 @@ impl State<'_> {
         if let Some((name, _)) = members(&document["headers"]["request"]["set"]).next() {
             return Err(unusual(&format!("sends the header {}, which Roo cannot", quoted(name))));
         }
+        if document.get("standby").is_some() {
+            self.context.warn(request.fault("has backup servers, which are left out: `auth.forward` takes one URL"));
+        }
         if document["tls"]["insecure"] == true {
             self.context.warn(request.fault("does not verify the service's certificate, but Roo does"));
         }

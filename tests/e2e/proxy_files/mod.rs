@@ -6,6 +6,7 @@ mod generate;
 mod nginx_sites;
 mod pair;
 mod report;
+mod standby;
 mod web_roots;
 
 use serde_json::json;

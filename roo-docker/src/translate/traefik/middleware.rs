@@ -234,6 +234,8 @@ fn path_step(kind: &str, options: &mut Options<'_>) -> Option<PathStep> {
     }
 }
 
+const ADDRESS_SOURCE: &str = "is ignored: Roo takes the client's address from the proxies in --trusted-proxies";
+
 fn rate_limit(options: &mut Options<'_>, effects: &mut Effects) -> bool {
     let average = options.text("average").unwrap_or("0");
     let period = duration(options.text("period").unwrap_or("1s"));
@@ -249,10 +251,27 @@ fn rate_limit(options: &mut Options<'_>, effects: &mut Effects) -> bool {
         limit["scope"] = json!("cluster");
     }
     for (_, label) in options.take_all("sourcecriterion.ipstrategy") {
-        effects.warn(label.name, "is ignored: Roo takes the client's address from the proxies in --trusted-proxies");
+        effects.warn(label.name, ADDRESS_SOURCE);
     }
     effects.limits.extend((average != "0").then_some(limit));
     true
+}
+
+/// The label for the limit of an `inFlightReq`. `None` if it counts by a header: one limit for all values would refuse
+/// requests that Traefik serves.
+fn in_flight_label(options: &mut Options<'_>, effects: &mut Effects) -> Option<&'static str> {
+    // That is the default.
+    options.flag("sourcecriterion.requesthost");
+    if let Some(header) = options.take("sourcecriterion.requestheadername") {
+        effects.warn(header.name, "is not supported, so the limit is left out: count by `ipStrategy` instead");
+        return None;
+    }
+
+    let strategy = options.take_all("sourcecriterion.ipstrategy");
+    for (_, label) in strategy.iter().filter(|(_, label)| !matches!(label.value, "" | "0" | "true")) {
+        effects.warn(label.name, ADDRESS_SOURCE);
+    }
+    Some(if strategy.is_empty() { "limit.in-flight" } else { "max-in-flight-per-client" })
 }
 
 /// The middlewares whose absence admits nobody.
@@ -261,7 +280,9 @@ fn harmless(all: &All<'_>, kind: &str, options: &mut Options<'_>, effects: &mut 
 
     match kind {
         "inflightreq" => {
-            effects.fields.extend(above_zero(options.take("amount")).map(|n| ("limit.in-flight".to_owned(), n)))
+            let amount = above_zero(options.take("amount"));
+            let name = in_flight_label(options, effects);
+            effects.fields.extend(name.map(str::to_owned).zip(amount));
         }
         "buffering" => {
             effects

@@ -82,6 +82,11 @@ impl<'a> Router<'a> {
         };
         router.add_listeners(&placement, &handlers, entry_points, &common, problems);
 
+        let guarded = router.rule.as_ref().filter(|_| router.restricts_access());
+        if let Some(file) = guarded.and_then(Rule::file_taken_as_directory) {
+            problems.push(problem(owner.name(), label, Severity::Warning, &roo_import::guarded_directories(&file)));
+        }
+
         if let Some((reason, written)) = invalid.zip(written) {
             let lacks_middlewares =
                 router.listeners.keys().any(|one| !entry_points.middlewares_on(*one, &placement.names).is_empty());
@@ -236,6 +241,9 @@ fn read_rule(
                 let fix = "write `.` for a letter outside ASCII in a class or after (?i), and `/` or `$` for `\\b`";
                 common
                     .close(label, &format!("has '{regex}', which Roo cannot match exactly in an encoded path: {fix}"));
+            }
+            if let Some(warning) = rule::depth_warning(&rule) {
+                common.warn(label, &warning);
             }
             (Some(rule.widened()), None)
         }

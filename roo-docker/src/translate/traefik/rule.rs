@@ -59,6 +59,16 @@ pub(super) fn hosts(rule: &Rule) -> Vec<&str> {
     hosts.map(String::as_str).collect()
 }
 
+/// The warning for a host expression such as `^.+\.shop\.example$`, whose deeper names Roo does not serve.
+pub(super) fn depth_warning(rule: &Rule) -> Option<String> {
+    let wildcard = matchers(rule).into_iter().find_map(|matcher| match matcher {
+        Rule::HostRegex(pattern) => pattern.shallow_wildcard(),
+        _ => None,
+    })?;
+    let fix = "add the deeper names to the rule, or write `[^.]+` if there are none";
+    Some(format!("becomes '{wildcard}', which covers one label: {fix}"))
+}
+
 /// A prefix that contains all paths that it matches.
 pub(super) fn outer_prefix(rule: &Rule) -> String {
     let common = |mut outer: String, other: String| {

@@ -24,12 +24,14 @@ pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, 
         return upstream::load_balancer(files, service, effects);
     }
 
+    let fallback = options.take("failover.fallback");
     for prefix in ["weighted.sticky", "weighted.healthcheck", "mirroring.", "failover."] {
         effects.ignore(options.take_all(prefix).into_iter().map(|(_, label)| label));
     }
     effects.close_for(&options);
 
     let before = effects.fields.clone();
+    let mut of_fallback = Effects { problems: Vec::new(), ..effects.clone() };
     let mut destinations = Vec::new();
     let mut common = None;
     for (written, share) in members {
@@ -54,6 +56,35 @@ pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, 
     }
 
     set_destinations(label, &destinations, effects);
+
+    let Some(fallback) = fallback else { return };
+    let (name, provider) = all.reference(fallback.value);
+    match files.services.get(&name).filter(|_| provider.is_none()) {
+        Some(service) => {
+            upstream::load_balancer(files, service, &mut of_fallback);
+            set_standby(fallback.name, of_fallback, effects);
+        }
+        None => effects.warn(fallback.name, "is left out, since that service is not in the files: define it there"),
+    }
+}
+
+/// Makes the servers of a failover's fallback the standby, if the settings of the main service suit them.
+fn set_standby(label: &str, mut fallback: Effects, effects: &mut Effects) {
+    let settings = |effects: &Effects, of_health: bool| {
+        let mut fields = effects.fields.clone();
+        fields.retain(|name, _| name != "to" && name.starts_with("health.") == of_health);
+        fields
+    };
+    let is_usable = fallback.closed.is_none() && settings(&fallback, false) == settings(effects, false);
+    let Some(servers) = fallback.fields.remove("to").filter(|_| is_usable) else {
+        return effects.warn(label, "is left out: make it a load balancer with the same options as the main service");
+    };
+
+    if settings(&fallback, true) != settings(effects, true) {
+        effects.warn(label, "gets the health check of the main service, and serves only while it passes that check");
+    }
+    effects.set("standby", servers);
+    effects.problems.append(&mut fallback.problems);
 }
 
 /// Sets the destinations of a load balancer, and returns the `host:port` of its first server.

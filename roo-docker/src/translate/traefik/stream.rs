@@ -176,6 +176,9 @@ impl<'a> StreamRouter<'a> {
             Some(Ok(Selection { hosts, clients })) => {
                 self.hosts = Some(hosts);
                 clients.iter().for_each(|network| self.effects.append("clients.allow", network));
+                if let Some(warning) = rule.and_then(stream_rule::depth_warning) {
+                    self.effects.warn(self.label, &warning);
+                }
             }
             Some(Err(reason)) => {
                 self.names = rule.map(stream_rule::names).unwrap_or_default();

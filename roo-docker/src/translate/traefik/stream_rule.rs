@@ -66,6 +66,15 @@ pub(super) fn names(text: &str) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
+/// As [`rule::depth_warning`], for `HostSNIRegexp`.
+pub(super) fn depth_warning(text: &str) -> Option<String> {
+    let patterns: rule::Matcher = |name, arguments| {
+        let written = arguments.iter().filter(|_| name.eq_ignore_ascii_case("hostsniregexp"));
+        written.map(|text| pattern::host(text).map(Rule::HostRegex)).collect::<Result<_, _>>().map(Rule::Any)
+    };
+    rule::depth_warning(&rule::parse_with(text, patterns).ok()?)
+}
+
 /// `ClientIP` becomes a field that holds one network as a string.
 fn matcher(name: &str, arguments: &[String]) -> Result<Rule, String> {
     let one = |text: &String| match name.to_ascii_lowercase().as_str() {

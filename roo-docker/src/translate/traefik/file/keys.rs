@@ -96,6 +96,8 @@ impl Keys {
                 let mut items = items.iter().enumerate();
                 return items.try_for_each(|(place, value)| self.add(owner, &format!("{option}[{place}]"), value));
             }
+            // Without this key, `inFlightReq` counts by host.
+            Value::Object(_) if lower == "inflightreq.sourcecriterion.ipstrategy" => "true".to_owned(),
             Value::Null | Value::Object(_) if OPTIONAL.iter().any(|end| lower.ends_with(end)) => return Ok(()),
             // `tls: {}` and `compress: {}` switch something on.
             Value::Object(_) => "true".to_owned(),

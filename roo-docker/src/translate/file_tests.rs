@@ -1,0 +1,48 @@
+//! What only Traefik's dynamic files can say.
+
+#![allow(clippy::unwrap_used)]
+
+use serde_json::{Value, json};
+
+use crate::{LabelSources, convert_traefik_files};
+
+/// The route of a router for the service `site`, and the messages of all problems.
+fn converted(services: &Value) -> (Value, Vec<String>) {
+    let router = json!({ "rule": "Host(`a.example`)", "tls": {}, "service": "site" });
+    let file = json!({ "http": { "routers": { "web": router }, "services": services } });
+    let conversion = convert_traefik_files(&[file], &LabelSources::default()).unwrap();
+    let route = conversion.document["routes"]["https://a.example"].clone();
+    (route, conversion.problems.into_iter().map(|problem| problem.message).collect())
+}
+
+#[test]
+fn the_fallback_of_a_failover_becomes_the_standby_if_its_options_fit() {
+    let (check, servers) = (json!({ "path": "/up" }), json!([{ "url": "http://b:1" }, { "url": "http://c:1" }]));
+    let standby = json!(["http://b:1", "http://c:1"]);
+    for (fallback, standby, warning) in [
+        (json!({ "loadBalancer": { "servers": servers, "healthCheck": check } }), &standby, None),
+        (json!({ "loadBalancer": { "servers": servers } }), &standby, Some("gets the health check of the main")),
+        (json!({ "loadBalancer": { "servers": servers, "sticky": { "cookie": {} } } }), &Value::Null, Some("left out")),
+        (json!({ "weighted": { "services": [{ "name": "main" }] } }), &Value::Null, Some("left out")),
+    ] {
+        let (route, problems) = converted(&json!({
+            "site": { "failover": { "service": "main", "fallback": "spare", "healthCheck": {} } },
+            "main": { "loadBalancer": { "servers": [{ "url": "http://a:1" }], "healthCheck": check } },
+            "spare": fallback,
+        }));
+        assert_eq!((&route["to"], &route["standby"]), (&json!(["http://a:1"]), standby), "{fallback}: {route}");
+        assert_eq!(problems.len(), usize::from(warning.is_some()), "{problems:?}");
+        assert!(problems.concat().contains(warning.unwrap_or_default()), "{problems:?}");
+    }
+}
+
+#[test]
+fn an_empty_ip_strategy_limits_each_client() {
+    let limit = json!({ "inFlightReq": { "amount": 2, "sourceCriterion": { "ipStrategy": {} } } });
+    let file = json!({ "http": { "middlewares": { "few": limit } } });
+    let conversion = convert_traefik_files(&[file], &LabelSources::default()).unwrap();
+    assert_eq!(
+        conversion.document["policies"]["few"].to_string().replace("\"2\"", "2"),
+        r#"{"max_in_flight_per_client":2}"#
+    );
+}

@@ -1,0 +1,103 @@
+//! Backup servers, `limit_conn`, and the directories for `X-Accel-Redirect`.
+
+#![allow(clippy::unwrap_used)]
+
+use serde_json::{Value, json};
+
+use crate::Import;
+use crate::import_test::{nginx, rule_for, specific};
+
+const APP: &str = "location / { proxy_pass http://app; }";
+
+fn site(http: &str, body: &str) -> Import {
+    nginx(&format!("http {{ {http} server {{ listen 443 ssl; {body} }} }}")).unwrap()
+}
+
+/// The rule for `/`, of a site that has no warning.
+fn faithful(import: &Import) -> &Value {
+    assert_eq!(specific(import, "shop.test"), [""; 0]);
+    rule_for(import, "/")
+}
+
+#[test]
+fn backup_servers_become_the_standby() {
+    let weighted = json!([{ "url": "http://b:1", "weight": 3 }, { "url": "unix:/run/c", "weight": 1 }]);
+    for (servers, to, standby) in [
+        ("server a:1; server b:1 backup;", "http://a:1", json!(["http://b:1"])),
+        ("server a:1; server b:1 backup weight=3; server unix:/run/c backup;", "http://a:1", weighted),
+        ("server a:1; server b:1 backup down;", "http://a:1", Value::Null),
+        ("server a:1 down; server b:1 backup;", "http://b:1", Value::Null),
+    ] {
+        let import = site(&format!("upstream app {{ {servers} }}"), APP);
+        assert_eq!([&faithful(&import)["to"], &faithful(&import)["standby"]], [&json!(to), &standby], "{servers}");
+    }
+
+    let import = site("upstream app { server a:1; server b:1 backup; } proxy_next_upstream error http_500;", APP);
+    assert!(specific(&import, "shop.test")[0].contains("`proxy_next_upstream` is left out"), "{import:?}");
+}
+
+#[test]
+fn limit_conn_by_address_becomes_the_limit_for_each_client() {
+    let zones = "limit_conn_zone $binary_remote_addr zone=a:1m; limit_conn_zone $remote_addr zone=b:1m;
+                 limit_conn_zone $server_name zone=site:1m;";
+    for (body, max) in [
+        (format!("limit_conn a 5; {APP}"), 5),
+        (format!("limit_conn a 5; limit_conn b 3; {APP}"), 3),
+        ("limit_conn a 5; location / { limit_conn b 9; root /srv; }".to_owned(), 9),
+    ] {
+        assert_eq!(faithful(&site(zones, &body))["max_in_flight_per_client"], max, "{body}");
+    }
+
+    for (limit, error) in [("limit_conn site 5;", "counts by `$server_name`"), ("limit_conn a many;", "write a number")]
+    {
+        let import = site(zones, &format!("{limit} {APP}"));
+        assert!(rule_for(&import, "/")["closed"].as_str().is_some_and(|it| it.contains(error)), "{import:?}");
+    }
+}
+
+#[test]
+fn an_internal_directory_becomes_a_prefix_of_accel_redirect() {
+    for (body, directory) in [
+        ("location /protected/ { internal; alias /srv/private/; }", "/srv/private"),
+        ("location ^~ /protected { internal; alias /srv/private; sendfile on; }", "/srv/private"),
+        ("location /protected/ { internal; root /srv; }", "/srv/protected"),
+        ("root /srv; deny 10.0.0.1; location /protected/ { internal; }", "/srv/protected"),
+    ] {
+        let import = site("", &format!("{body} {APP}"));
+        assert_eq!(faithful(&import)["accel_redirect"], json!({ "/protected/": directory }), "{body}");
+        assert_eq!(rule_for(&import, "/protected/a")["respond"]["status"], 404, "{body}");
+        assert!(import.notes.contains(&format!("each node needs --file-roots {directory}")), "{import:?}");
+    }
+
+    let script = r"root /srv; location /p/ { internal; } location ~ \.php$ { fastcgi_pass php:9000; }";
+    assert_eq!(rule_for(&site("", script), "/a.php")["accel_redirect"], json!({ "/p/": "/srv/p" }));
+}
+
+#[test]
+fn an_internal_location_that_does_more_is_reported_and_gives_no_download() {
+    for body in [
+        format!("location /p/ {{ internal; alias /srv/p/; deny 10.0.0.1; }} {APP}"),
+        format!("location /p/ {{ internal; alias /srv/p; }} {APP}"),
+        format!("location /p/ {{ internal; alias /; }} {APP}"),
+        format!("location ~ ^/p/(.*)$ {{ internal; alias /srv/$1; }} {APP}"),
+        "deny all; location /p/ { internal; root /srv; } location / { allow all; proxy_pass http://app; }".to_owned(),
+    ] {
+        let import = site("", &body);
+        assert_eq!(specific(&import, "shop.test").len(), 1, "{body}: {import:?}");
+        assert!(!import.document.to_string().contains("accel_redirect"), "{body}: {import:?}");
+    }
+
+    let ignoring =
+        site("proxy_ignore_headers X-Accel-Redirect;", &format!("root /srv; location /p/ {{ internal; }} {APP}"));
+    assert_eq!(faithful(&ignoring).get("accel_redirect"), None);
+}
+
+#[test]
+fn an_exact_internal_location_that_the_configuration_uses_itself_is_not_reported() {
+    for body in [
+        "error_page 500 /50x.html; location = /50x.html { internal; root /srv; }",
+        "location /a/ { rewrite ^ /b last; } location = /b { internal; return 204; }",
+    ] {
+        assert_eq!(faithful(&site("", &format!("{body} {APP}")))["to"], "http://app");
+    }
+}
