@@ -30,6 +30,12 @@ ARRIVALS_PER_SECOND = 100
 # After the last visitor has arrived, downloads are watched for this long, and each must move in the second half.
 WATCH_SECONDS = 20
 PAGE_TIMEOUT = 120
+# Small socket queues, and a limit for the heap of a Go program. Roo gets no settings.
+PEER_TUNING = [
+    "--sysctl=net.ipv4.tcp_notsent_lowat=16384",
+    "--sysctl=net.ipv4.tcp_rmem=4096 8192 8192",
+    "--env=GOMEMLIMIT=90MiB",
+]
 
 
 @dataclass(frozen=True)
@@ -54,7 +60,7 @@ def peer(name: str, image: str, directory: Path) -> list[str]:
     if not program:
         sys.exit(f"{name} is missing: run misc/install.sh bench")
     volumes = [f"--volume={path}:{path}:ro" for path in ("/usr", TOOLS, directory)]
-    return [*volumes, "--no-healthcheck", "--env=HOME=/data", f"--entrypoint={program}", image]
+    return [*volumes, *PEER_TUNING, "--no-healthcheck", "--env=HOME=/data", f"--entrypoint={program}", image]
 
 
 def roo(image: str, upstream: str, directory: Path) -> list[str]:
@@ -75,7 +81,7 @@ def nginx(image: str, upstream: str, directory: Path) -> list[str]:
             access_log off; {paths}
             server {{
                 listen {PORT} ssl http2; ssl_certificate {directory}/pem; ssl_certificate_key {directory}/key;
-                location / {{ proxy_pass http://{upstream}; }}
+                location / {{ proxy_buffering off; proxy_pass http://{upstream}; }}
             }}
         }}""")
     return [*peer("nginx", image, directory), "-e", "stderr", "-c", f"{directory}/nginx.conf"]

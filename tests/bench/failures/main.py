@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from mocks import Dns, Mock, tls_context
-from servers import HOST, PROXIES, Servers, free_ports
+from servers import HOST, PROXIES, Kind, Servers, free_ports
 
 
 def request(line, rest="\r\n"):
@@ -59,20 +59,21 @@ class Scenario:
                 sys.exit(f"port {port} does not respond:\n{(self.servers.directory / 'log').read_text()}")
             await asyncio.sleep(0.05)
 
-    async def _start(self, instances, **options):
+    async def _start(self, instances, kind, **options):
         for port in instances:
             self.servers.start_app(port, **options)
             await self._wait_for(port)
-        self.servers.start_proxy(self.proxy, self.port, instances)
+        self.servers.start_proxy(self.proxy, self.port, instances, kind)
         await self._wait_for(self.port)
 
-    async def _start_mocks(self, count=None, protocol="http", latency=0, resolver=None):
+    async def _start_mocks(self, kind=Kind.ONE_OF_SEVERAL, count=None, protocol="http", latency=0, resolver=None):
         """Returns the last instance, after a second of healthy traffic."""
         tls = tls_context(self.servers.directory) if protocol == "https" else None
         self.mocks += [Mock(port, protocol, latency, tls=tls) for port in self.instances[:count]]
         for mock in self.mocks:
             await mock.start()
-        self.servers.start_proxy(self.proxy, self.port, self.instances[:count], protocol=protocol, resolver=resolver)
+        instances = self.instances[:count]
+        self.servers.start_proxy(self.proxy, self.port, instances, kind, protocol=protocol, resolver=resolver)
         await self._wait_for(self.port)
         await self._load(1)
         return self.mocks[-1]
@@ -88,7 +89,7 @@ class Scenario:
         return await asyncio.gather(*map(send, range(int(seconds * rate))))
 
     async def one_instance(self, fault):
-        await self._start(self.instances)
+        await self._start(self.instances, Kind.ONE_OF_SEVERAL)
         port = self.instances[-1]
         if fault == "frozen":
             self.servers.freeze(port)
@@ -101,7 +102,7 @@ class Scenario:
 
     async def restart(self):
         port = self.instances[0]
-        await self._start([port])
+        await self._start([port], Kind.ONLY_INSTANCE)
         load = asyncio.create_task(self._load(5, timeout=10))
         await asyncio.sleep(1)
         await self.servers.stop(port)
@@ -110,7 +111,7 @@ class Scenario:
         return await load
 
     async def stalled_clients(self, message):
-        await self._start(self.instances[:1], concurrency="--workers=2")
+        await self._start(self.instances[:1], Kind.BUFFERING, concurrency="--workers=2")
         with contextlib.ExitStack() as stack:
             for _ in range(4):
                 client = stack.enter_context(socket.socket())
@@ -121,7 +122,7 @@ class Scenario:
             return await self._load(2.5)
 
     async def chunked_upload(self, length):
-        await self._start(self.instances[:1])
+        await self._start(self.instances[:1], Kind.BUFFERING)
         message = request("POST /", f"Transfer-Encoding: chunked\r\n\r\n{length:x}\r\n{'x' * length}\r\n0\r\n\r\n")
         return await self._load(1, [message], length=length)
 
@@ -169,7 +170,7 @@ class Scenario:
         return await load
 
     async def rolling_restart(self):
-        await self._start_mocks(2)
+        await self._start_mocks(Kind.ROLLING_RESTART, 2)
         load = asyncio.create_task(self._load(10))
         for mock in self.mocks:
             mock.fault = (503, 1)
@@ -180,7 +181,7 @@ class Scenario:
 
     async def published_port(self):
         """Like docker-proxy, the port refuses connections, and then accepts and closes them until the server listens."""
-        mock = await self._start_mocks(1)
+        mock = await self._start_mocks(Kind.ONLY_INSTANCE, 1)
         mock.stop()
         load = asyncio.create_task(self._load(10, timeout=10))
         await asyncio.sleep(1)
@@ -193,7 +194,8 @@ class Scenario:
     async def name_moves(self, is_silent):
         transport, dns = await asyncio.get_running_loop().create_datagram_endpoint(Dns, ("127.0.0.1", 0))
         with contextlib.closing(transport):
-            old = await self._start_mocks(1, resolver=f"127.0.0.1:{transport.get_extra_info('sockname')[1]}")
+            resolver = f"127.0.0.1:{transport.get_extra_info('sockname')[1]}"
+            old = await self._start_mocks(Kind.ONLY_INSTANCE, 1, resolver=resolver)
             dns.address = "127.0.0.2"
             self.mocks.append(Mock(self.instances[0], host=dns.address))
             old.stop()

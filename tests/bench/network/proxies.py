@@ -1,4 +1,4 @@
-"""Starts each proxy with its default settings, one route and the same certificate."""
+"""Starts each proxy with one route and the same certificate. The peers are tuned for slow and distant links, and Roo is not."""
 
 import os
 import shutil
@@ -68,7 +68,13 @@ def start_nginx(network: Network, name: str, server: str) -> None:
     network.start([program("nginx"), "-e", "stderr", "-p", ".", "-c", network.write(f"{name}.conf", config)])
 
 
+def limit_unsent_bytes() -> None:
+    """Lets an urgent response overtake others, which would otherwise wait in the kernel. Applies to this network namespace."""
+    Path("/proc/sys/net/ipv4/tcp_notsent_lowat").write_text("16384")
+
+
 def nginx(network: Network, route: Route) -> None:
+    limit_unsent_bytes()
     handler = f"grpc_pass {route.upstream}" if route.is_h2c else f"proxy_pass {route.url}"
     # TLS 1.3 is the default only since nginx 1.23.4.
     server = f"""
@@ -79,6 +85,7 @@ def nginx(network: Network, route: Route) -> None:
 
 
 def caddy(network: Network, route: Route) -> None:
+    limit_unsent_bytes()
     config = f"""{{
             admin off
             auto_https off
@@ -94,9 +101,11 @@ def caddy(network: Network, route: Route) -> None:
 
 
 def haproxy(network: Network, route: Route) -> None:
+    limit_unsent_bytes()
     config = f"""
         global
             maxconn 1000
+            tune.h2.initial-window-size 4194304
         listen app
             mode http
             bind :443 ssl crt {network.assets}/site.pem alpn h2,http/1.1
