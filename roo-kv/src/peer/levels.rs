@@ -117,7 +117,7 @@ impl Levels {
     pub(crate) fn report_refusal(&self, peer: NodeId, address: &str, level: u8) {
         let is_reported = self.peers.lock().get_mut(&peer).map(|known| std::mem::replace(&mut known.is_reported, true));
         if is_reported == Some(false) {
-            tracing::warn!(node = %peer, %address, level, "refused a node whose release is below the cluster's feature level; upgrade it");
+            tracing::warn!(node = %peer, %address, feature_level = level, "refused a node whose release is below the cluster's feature level; upgrade it");
         }
     }
 

@@ -60,8 +60,8 @@ impl Strangers {
         if self.is_news(address, reason) {
             tracing::warn!(
                 %address, reason,
-                "a peer did not prove that it knows this node's secret: it belongs to another cluster, or one of the two \
-                 has an outdated secret; the secret must be the same on all nodes"
+                "a peer did not prove that it knows this node's secret. That is normal while a new node on Swarm waits \
+                 for the secret; otherwise the peer belongs to another cluster, or one of the two has an outdated secret"
             );
         }
     }

@@ -64,7 +64,10 @@ async fn raise(node: &Node) -> Result<(), String> {
     let marked = members.keys().map(|id| id.0).collect();
     match node.proposer.write(Command::RaiseLevel { level, marked }).await.map_err(|error| error.to_string())? {
         Reply::Level { level: now } if now >= level => {
-            tracing::info!(level, "enabled the features of this level; nodes of releases without them cannot join");
+            tracing::info!(
+                feature_level = level,
+                "enabled the features of this level; nodes of releases without them cannot join"
+            );
             Ok(())
         }
         _ => Err("a node has joined meanwhile".to_owned()),

@@ -68,7 +68,12 @@ impl Targets {
             }
             Err(error) => {
                 if !std::mem::replace(&mut self.complained, true) {
-                    tracing::warn!(%name, %error, "cannot resolve the peers' DNS name; retrying");
+                    // Swarm lists a task only once it is healthy, so the first lookups of a new task fail.
+                    if self.addresses.is_empty() {
+                        tracing::info!(%name, %error, "the peers' DNS name has no address yet; retrying");
+                    } else {
+                        tracing::warn!(%name, %error, "cannot resolve the peers' DNS name; retrying");
+                    }
                 }
                 // A resolver that is away says nothing about who is there.
                 self.since = Instant::now();
