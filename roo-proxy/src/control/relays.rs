@@ -5,8 +5,6 @@
 //!
 //! `Engine::relays` in `roo-docker` decides on which ports Docker relays, and `doctor::relays` in `roo` reports the lists.
 
-use std::sync::atomic::Ordering;
-
 use ipnet::IpNet;
 
 use super::Control;
@@ -23,9 +21,9 @@ impl Control {
         self.0.admission.relays.sources.store(sources.into_iter().collect());
     }
 
-    /// Whether an HTTP route has had a request from a watched relay that is not a trusted proxy.
+    /// Whether an HTTP route has had a request in the last hour from a watched relay that is not a trusted proxy.
     pub fn has_relayed_visitor(&self) -> bool {
-        self.0.admission.relays.has_visitor.load(Ordering::Relaxed)
+        self.0.admission.relays.has_recent_visitor()
     }
 
     /// Whether the trusted proxies cover a relay without naming its address.

@@ -29,7 +29,7 @@ pub(crate) struct Client {
     pub(crate) asked: Cell<u64>,
     /// Each response that is read ahead holds a clone.
     pub(crate) read_aheads: std::cell::OnceCell<Rc<()>>,
-    /// Whether it comes from a relay that has had no visitor yet.
+    /// Whether it comes from a watched relay.
     pub(crate) is_first_from_relay: bool,
     open: ConnectionPermit,
 }
@@ -43,7 +43,7 @@ impl Client {
         tls: Option<ClientTls>,
     ) -> Rc<Client> {
         let (recent, asked, read_aheads) = Default::default();
-        let is_first_from_relay = !peer.trusted && worker.shared.admission.relays.awaits(peer.ends.source.ip());
+        let is_first_from_relay = !peer.trusted && worker.shared.admission.relays.contains(peer.ends.source.ip());
         Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, is_first_from_relay, open })
     }
 
