@@ -15,6 +15,8 @@ const DOMAINS_NAMED_MAX: usize = 10;
 pub struct PolicyFinding {
     /// The policy.
     pub policy: PolicyName,
+    /// The item, or the customer domain that the policy takes out of service.
+    pub item: String,
     /// What is wrong. It starts with the name of the policy.
     pub problem: String,
     /// What to do.
@@ -29,10 +31,15 @@ impl RouteTable {
     pub fn policy_findings(&self) -> Vec<PolicyFinding> {
         let mut all = Vec::new();
         for own in self.policies.with_hosts.iter() {
-            let hosts = own.hosts.items().iter().filter_map(|item| self.unused_host(own, item));
-            let exceptions = own.hosts.exceptions().iter().filter_map(|item| self.unused_exception(own, item));
-            all.extend(hosts.chain(exceptions).chain(self.withheld_domains(own)).map(|(problem, fix)| PolicyFinding {
+            let hosts = own.hosts.items().iter();
+            let hosts = hosts.filter_map(|item| self.unused_host(own, item).map(|it| (item.to_string(), it)));
+            let exceptions = own.hosts.exceptions().iter();
+            let exceptions =
+                exceptions.filter_map(|item| self.unused_exception(own, item).map(|it| (item.to_string(), it)));
+            let problems = hosts.chain(exceptions).chain(self.withheld_domains(own));
+            all.extend(problems.map(|(item, (problem, fix))| PolicyFinding {
                 policy: own.name.clone(),
+                item,
                 problem: format!("{} {problem}", own.name),
                 fix,
             }));
@@ -58,7 +65,12 @@ impl RouteTable {
                 &format!("only the route {route} has that name, and the policy does not cover it"),
                 format!("add a route for {item}, or add {route} to the policy's hosts"),
             ),
-            None => unused("no route has such a host", "correct the item, or remove it".to_owned()),
+            None => unused(
+                "no route has such a host yet",
+                "if you add that route next, the policy applies from its first request; otherwise correct the item, or \
+                 remove it"
+                    .to_owned(),
+            ),
         }
     }
 
@@ -87,7 +99,7 @@ impl RouteTable {
         Some((format!("has {item} in `except`, but {cause}"), fix))
     }
 
-    fn withheld_domains(&self, own: &HostPolicy) -> Vec<Problem> {
+    fn withheld_domains(&self, own: &HostPolicy) -> Vec<(String, Problem)> {
         if !own.restricts_access || own.hosts.has(&HostPattern::any()) {
             return Vec::new();
         }
@@ -96,7 +108,8 @@ impl RouteTable {
         let problem = |(name, host): (&HostName, &HostPattern)| {
             let problem =
                 format!("protects the customer domain {name} but not its route {host}, so the domain is not served");
-            (problem, format!("add {host} to the policy's hosts, or give {name} a route of its own"))
+            let fix = format!("add {host} to the policy's hosts, or give {name} a route of its own");
+            (name.to_string(), (problem, fix))
         };
         self.aliases.iter().filter(is_withheld).take(DOMAINS_NAMED_MAX).map(problem).collect()
     }
