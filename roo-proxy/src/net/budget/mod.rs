@@ -15,6 +15,7 @@ pub(crate) mod admission;
 mod budget_test;
 mod reservation;
 mod stall;
+mod waiting_window;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use super::buffer::BUFFER_BYTES;
 pub(crate) use reservation::Reservation;
 pub(crate) use stall::{EVICTIONS, Stall};
+pub(crate) use waiting_window::WaitingWindow;
 
 /// Keeps the sockets of a node with a large budget, or without one, below the kernel's limit `net.ipv4.tcp_mem`.
 const ROOMY_BYTES_MAX: usize = 1 << 30;
@@ -78,6 +80,8 @@ pub(crate) struct Budget {
     limit: AtomicUsize,
     /// By [`Use`].
     bytes: [AtomicUsize; 3],
+    /// The part of those bytes that is in [`WaitingWindow`]s.
+    waiting_window_bytes: AtomicUsize,
     stopped_after_millis: AtomicU64,
     workers: usize,
     /// How many transfers were refused or closed for lack of memory.
@@ -89,6 +93,7 @@ impl Budget {
         Budget {
             limit: AtomicUsize::new(usize::MAX),
             bytes: Default::default(),
+            waiting_window_bytes: AtomicUsize::new(0),
             stopped_after_millis: AtomicU64::new(STOPPED_AFTER_MILLIS),
             workers: workers.max(1),
             lost_transfers: AtomicU64::new(0),
@@ -224,7 +229,7 @@ impl Charge {
 
     /// `None` if the bytes exceed the budget. With a full budget the transfer may be waiting for its [admission], which
     /// its own charge must not delay.
-    pub(crate) fn within_budget(bytes: usize) -> Option<Charge> {
+    fn within_budget(bytes: usize) -> Option<Charge> {
         let fits = BUDGET.with_borrow(|budget| budget.used() + bytes <= budget.limit());
         let used_for = if is_full() { Use::Waiting } else { Use::Transfer };
         fits.then(|| Charge::of(used_for, bytes))

@@ -1,18 +1,20 @@
 //! The receive windows of a connection. That of its streams is fixed by the handshake, so only the connection's can change.
 //!
 //! A large body that nobody reads would fill the connection's window, and block all other requests. So the connection's window
-//! grows by a window for that body: at once while memory is roomy, and otherwise when the body begins to wait.
+//! grows by a window for that body: at once while memory is roomy, and otherwise when the body begins to wait. If no
+//! [`WaitingWindow`] is left then, the body holds up its connection.
 //!
 //! quinn does not report unread bytes. So a body is charged its whole window for as long as it is open.
 
 use std::cell::Cell;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::Context;
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::net::budget::{Charge, has_room_for};
+use crate::net::budget::{Charge, WaitingWindow, has_room_for};
 use crate::net::h2_window::WINDOW_BYTES_MAX;
 
 /// Unread request bytes of one stream, and the same while there is memory for distant uploads.
@@ -35,26 +37,32 @@ pub(super) struct ReceiveWindow {
     pub(super) has_large_streams: bool,
     /// The connection's window.
     bytes: Cell<u32>,
-    /// Whether it has ever grown. QUIC cannot take credit back, so the client may still have some.
-    has_grown: Cell<bool>,
+    /// The largest that it has been. QUIC cannot take credit back, so the client may still have that much.
+    peak_bytes: Cell<u32>,
+    /// Each [`BodyWindow::Shared`] holds a clone, which counts those bodies.
+    sharing: Rc<()>,
 }
 
 impl ReceiveWindow {
     /// For a connection whose handshake begins now.
     pub(super) fn new() -> ReceiveWindow {
         let has_large_streams = has_room_for(LARGE_WINDOWS_MIN * LARGE_STREAM_WINDOW_BYTES as usize);
-        ReceiveWindow { has_large_streams, bytes: Cell::new(RECEIVE_WINDOW_BYTES), has_grown: Cell::new(false) }
+        ReceiveWindow {
+            has_large_streams,
+            bytes: Cell::new(RECEIVE_WINDOW_BYTES),
+            peak_bytes: Cell::new(RECEIVE_WINDOW_BYTES),
+            sharing: Rc::new(()),
+        }
     }
 
     fn stream_bytes(&self) -> u32 {
         if self.has_large_streams { LARGE_STREAM_WINDOW_BYTES } else { STREAM_WINDOW_BYTES }
     }
 
-    fn grow(&self, quic: &quinn::Connection, bytes: u32, charge: Charge) -> BodyWindow {
-        self.has_grown.set(true);
+    fn grow(&self, quic: &quinn::Connection, bytes: u32) {
         self.bytes.update(|total| total + bytes);
+        self.peak_bytes.update(|peak| peak.max(self.bytes.get()));
         quic.set_receive_window(self.bytes.get().into());
-        BodyWindow::Own { bytes, _charge: charge }
     }
 }
 
@@ -63,9 +71,11 @@ pub(super) enum BodyWindow {
     /// The body is too small to block other requests.
     Unneeded,
     /// The body needs a window of `bytes` if it waits. `timer` runs from the last read, unless the reader `wants_more`.
-    Shared { bytes: u32, timer: Pin<Box<Sleep>>, wants_more: bool },
-    /// The connection's window has grown by `bytes`.
+    Shared { bytes: u32, timer: Pin<Box<Sleep>>, wants_more: bool, _sharing: Rc<()> },
+    /// The connection's window has grown by `bytes` while memory was roomy.
     Own { bytes: u32, _charge: Charge },
+    /// The connection's window has grown by `bytes` because the body waited.
+    Waiting { bytes: u32, _window: WaitingWindow },
 }
 
 impl BodyWindow {
@@ -74,13 +84,15 @@ impl BodyWindow {
         let bytes = match self {
             BodyWindow::Unneeded if length >= LARGE_UPLOAD_BYTES => length.min(connection.stream_bytes().into()) as u32,
             BodyWindow::Shared { bytes, .. } => *bytes,
-            BodyWindow::Unneeded | BodyWindow::Own { .. } => return,
+            BodyWindow::Unneeded | BodyWindow::Own { .. } | BodyWindow::Waiting { .. } => return,
         };
 
         if has_room_for(bytes as usize) {
-            *self = connection.grow(quic, bytes, Charge::new(bytes as usize));
+            connection.grow(quic, bytes);
+            *self = BodyWindow::Own { bytes, _charge: Charge::new(bytes as usize) };
         } else if matches!(self, BodyWindow::Unneeded) {
-            *self = BodyWindow::Shared { bytes, timer: Box::pin(sleep(WAITS_AFTER)), wants_more: false };
+            let timer = Box::pin(sleep(WAITS_AFTER));
+            *self = BodyWindow::Shared { bytes, timer, wants_more: false, _sharing: connection.sharing.clone() };
         }
     }
 
@@ -99,28 +111,39 @@ impl BodyWindow {
         connection: &ReceiveWindow,
         quic: &quinn::Connection,
     ) {
-        while let BodyWindow::Shared { bytes, timer, wants_more: false } = self
+        while let BodyWindow::Shared { bytes, timer, wants_more: false, .. } = self
             && timer.as_mut().poll(context).is_ready()
         {
-            match Charge::within_budget(*bytes as usize) {
-                Some(charge) => *self = connection.grow(quic, *bytes, charge),
+            match WaitingWindow::new(*bytes as usize) {
+                Some(window) => {
+                    connection.grow(quic, *bytes);
+                    *self = BodyWindow::Waiting { bytes: *bytes, _window: window };
+                }
                 None => timer.as_mut().reset(Instant::now() + WAITS_AFTER),
             }
         }
     }
 
     /// What the client may send before the body is read, as far as that is not charged yet.
+    ///
+    /// The windows of open bodies are charged, whichever body fills them. The credit that is left from ended bodies exists
+    /// only once, so the large bodies without a window divide it. Otherwise a few of them would fill the budget.
     pub(super) fn uncharged_bytes(&self, connection: &ReceiveWindow) -> u32 {
+        let leftover = connection.peak_bytes.get() - connection.bytes.get();
         match self {
-            BodyWindow::Own { .. } => 0,
-            _ if !connection.has_grown.get() => RECEIVE_WINDOW_BYTES,
-            BodyWindow::Shared { bytes, .. } => *bytes,
-            BodyWindow::Unneeded => connection.stream_bytes(),
+            BodyWindow::Own { .. } | BodyWindow::Waiting { .. } => 0,
+            BodyWindow::Shared { bytes, .. } => {
+                let bodies = Rc::strong_count(&connection.sharing) as u32 - 1;
+                (RECEIVE_WINDOW_BYTES + leftover / bodies).min(*bytes)
+            }
+            BodyWindow::Unneeded => (RECEIVE_WINDOW_BYTES + leftover).min(connection.stream_bytes()),
         }
     }
 
     pub(super) fn release(&mut self, connection: &ReceiveWindow, quic: &quinn::Connection) {
-        if let BodyWindow::Own { bytes, .. } = std::mem::replace(self, BodyWindow::Unneeded) {
+        if let BodyWindow::Own { bytes, .. } | BodyWindow::Waiting { bytes, .. } =
+            std::mem::replace(self, BodyWindow::Unneeded)
+        {
             connection.bytes.update(|total| total - bytes);
             quic.set_receive_window(connection.bytes.get().into());
         }

@@ -260,3 +260,61 @@ async fn large_upload_windows_are_charged_to_the_budget_and_block_no_other_reque
     drop(unread);
     until("the charge ends with the bodies", || bench.control.stalled_bytes() == 0).await;
 }
+
+#[tokio::test]
+async fn the_windows_of_waiting_uploads_take_at_most_an_eighth_of_the_budget() {
+    const WINDOW: usize = 1 << 20;
+    const BUDGET: usize = 16 * WINDOW;
+
+    // The bodies wait for an authentication service that never responds, so nothing reads them.
+    let silent = Upstream::listen(async |_socket| std::future::pending().await).await;
+    let route = json!({"to": silent.url(), "auth": {"forward": {"url": silent.url(), "timeout": "1m"}}});
+    let (bench, _) = connected(Config::default(), &route).await;
+    bench.control.set_memory_budget(BUDGET);
+    let client = connect(&bench, HOST).await.unwrap();
+
+    // Up to half of the budget, every upload gets a window without waiting.
+    let windows_max = BUDGET / 2 + BUDGET / 8;
+    for _ in 0..2 {
+        let mut uploads = Vec::new();
+        for _ in 0..20 {
+            uploads.push(client.open(&request("POST", HOST, "/", &[])).await);
+        }
+        until("waiting uploads get windows", || bench.control.stalled_bytes() >= windows_max).await;
+
+        // Those without a window ask again four times a second.
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        assert_eq!(bench.control.stalled_bytes(), windows_max);
+
+        drop(uploads);
+        until("the charges end with the bodies", || bench.control.stalled_bytes() == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn uploads_without_a_window_of_their_own_do_not_fill_the_budget() {
+    const MIB: usize = 1 << 20;
+    const BUDGET: usize = 32 * MIB;
+
+    let busy = Upstream::listen(async |_socket| std::future::pending().await).await;
+    let (bench, client) = connected(Config::default(), busy.unbuffered()).await;
+    bench.control.set_memory_budget(BUDGET);
+    let upload = request("PUT", HOST, "/", &[("content-length", "5000000")]);
+
+    // Four idle uploads take half of the budget. Their windows let the others send more than the application's socket takes.
+    let mut uploads = Vec::new();
+    for _ in 0..4 {
+        uploads.push(client.open(&upload).await);
+    }
+    until("memory is short", || bench.control.stalled_bytes() >= BUDGET / 2).await;
+    for _ in 0..10 {
+        let mut stream = client.open(&upload).await;
+        stream.send.write_all(&frame(DATA, vec![0; MIB])).await.unwrap();
+        uploads.push(stream);
+    }
+
+    until("the uploads wait", || bench.control.stalled_bytes() > BUDGET / 2 + BUDGET / 8 + 2 * MIB).await;
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    assert!(bench.control.stalled_bytes() < BUDGET / 8 * 7, "{} bytes", bench.control.stalled_bytes());
+    assert_eq!(bench.control.stats().requests, 14, "no upload is refused");
+}

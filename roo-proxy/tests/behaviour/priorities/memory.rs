@@ -112,7 +112,8 @@ async fn a_waiting_http3_upload_blocks_no_request_while_memory_is_short() {
     let length = body.len().to_string();
 
     for headers in [&[("content-length", length.as_str())][..], &[]] {
-        let (site, _client, _uploads) = site_with_uploads(1, 2 * UPLOAD_WINDOW - 2).await;
+        // Just over half of the budget is in use, and an eighth of the budget holds the waiting upload's window.
+        let (site, _client, _uploads) = site_with_uploads(2, 4 * UPLOAD_WINDOW - 2).await;
         let silent_auth = json!({"forward": {"url": format!("{}/poll/0", site.upstream.url()), "timeout": "1m"}});
         site.bench.only_routes(&[
             ("shop.test:https", site.upstream.url()),
@@ -124,7 +125,7 @@ async fn a_waiting_http3_upload_blocks_no_request_while_memory_is_short() {
         assert!(timeout(SOON, upload.write(&h3::frame(h3::DATA, &body))).await.unwrap());
 
         assert_eq!(client.get("shop.test", "/1").await.status, 200);
-        assert!(site.bench.control.stalled_bytes() >= UPLOAD_WINDOW + body.len());
+        assert!(site.bench.control.stalled_bytes() >= 2 * UPLOAD_WINDOW + body.len());
     }
 }
 
