@@ -85,9 +85,10 @@ pub enum OrderErrorKind {
 }
 
 impl OrderErrorKind {
-    /// Whether the TXT record was not written, so that the attempt has cost no validation.
-    pub(crate) fn is_failed_write(self) -> bool {
-        matches!(self, Self::DnsCredentials | Self::DnsZone | Self::DnsProvider | Self::Resolver)
+    /// Whether the TXT record was not written, for a reason that may soon pass. A zone that the provider lacks is no such
+    /// reason: many names are in other providers' zones for good.
+    pub(crate) fn is_provider_outage(self) -> bool {
+        matches!(self, Self::DnsCredentials | Self::DnsProvider | Self::Resolver)
     }
 }
 

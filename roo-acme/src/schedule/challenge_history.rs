@@ -89,9 +89,9 @@ impl ChallengeHistory {
         }
     }
 
-    /// The error of the last dns-01 attempt, if that attempt could not write its TXT record and no type has worked since.
+    /// The error of the last dns-01 attempt, if the DNS provider failed in that attempt and no type has worked since.
     pub(crate) fn provider_error(&self) -> Option<&str> {
-        self.failures().into_iter().find(|result| result.error_kind.is_failed_write())?.error.as_deref()
+        self.failures().into_iter().find(|result| result.error_kind.is_provider_outage())?.error.as_deref()
     }
 
     /// The first of `kinds` that was never tried, or else the type whose last attempt is the oldest.

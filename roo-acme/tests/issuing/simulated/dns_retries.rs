@@ -5,6 +5,8 @@ use std::time::Duration;
 use hickory_proto::rr::RData;
 use hickory_proto::rr::rdata::{A, NS, SOA};
 use roo_acme::{Attempts, Challenge, Challenges, DnsConfig, DnsHook, DnsProvider, DnsWriter, Item, OrderErrorKind};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 use super::HOUR;
 use super::dns_waits::Setup;
@@ -58,6 +60,41 @@ async fn a_failing_provider_is_retried_first_and_more_often_than_the_closed_port
     setup.skip_backoff(&attempts);
     setup.issued(NAME).await;
     assert_eq!(setup.world.ca.kinds(NAME), ["http-01", "tls-alpn-01", "http-01", "tls-alpn-01", "dns-01"]);
+}
+
+/// A PowerDNS API without any zone.
+async fn provider_without_zones() -> DnsProvider {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let _ = socket.read(&mut [0; 4096]).await;
+            let _ = socket.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").await;
+            let _ = tokio::io::copy(&mut socket, &mut tokio::io::sink()).await;
+        }
+    });
+
+    let variables = |name: &str| Ok(matches!(name, "PDNS_API_URL" | "PDNS_API_KEY").then(|| url.clone()));
+    DnsProvider::configure("pdns", &variables).unwrap()
+}
+
+#[tokio::test]
+async fn a_zone_that_the_provider_lacks_keeps_the_long_backoff() {
+    let mut setup = Setup::new().await;
+    setup.world.ca.block(&["http-01", "tls-alpn-01"]);
+    let server = || "ns.example.".parse().unwrap();
+    setup.resolver.add("shop.example.", RData::SOA(SOA::new(server(), server(), 1, 60, 60, 60, 60)));
+    let writer = DnsWriter::Provider(provider_without_zones().await);
+    setup.start(Challenges::default().with_dns(DnsConfig { writer, ..setup.dns(&[]) }), &[NAME]);
+
+    let mut attempts = setup.failure(1).await;
+    while attempts.next_at <= attempts.last_at + HOUR / 4 {
+        assert!(attempts.failures < 10, "the name is retried as in an outage of the provider: {attempts:?}");
+        setup.skip_backoff(&attempts);
+        attempts = setup.failure(attempts.failures + 1).await;
+    }
+
+    assert!(attempts.error_kinds.contains(&(Some(Challenge::Dns01), OrderErrorKind::DnsZone)), "{attempts:?}");
 }
 
 #[tokio::test]
