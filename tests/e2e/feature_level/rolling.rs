@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::host::Host;
 use super::{has_level, protect};
 use crate::support::api::{Answer, Api};
-use crate::support::cli::ok;
+use crate::support::cli::{ok, roo, text};
 use crate::support::cluster::free_addresses;
 use crate::support::context::{Context, roo_bin};
 use crate::support::ports::free_port_at;
@@ -44,10 +44,40 @@ async fn writes_go_on(count: &AtomicUsize) -> Result<()> {
     .await
 }
 
-/// Tries to write a route with a field of feature level 7, which no release before 0.6.0 understands.
+/// Tries to write a route with a field of feature level 8, which no release before 0.11.0 understands.
 async fn write_new_field(host: &Host) -> Result<Answer> {
-    let route = json!({ "to": "http://127.0.0.1:9", "cache": { "ignore_query": ["fbclid"] } });
-    host.node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:cached.test:http", route.to_string()).await
+    let route = json!({ "to": "http://127.0.0.1:9", "max_in_flight_per_client": 10 });
+    host.node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:limited.test:http", route.to_string()).await
+}
+
+/// The first releases whose calls for the status and for doctor are the current ones.
+const STATUS_CALLS_SINCE: [u32; 3] = [0, 8, 0];
+const DOCTOR_CALLS_SINCE: [u32; 3] = [0, 10, 0];
+
+async fn release_of(host: &Host) -> Result<[u32; 3]> {
+    let status = host.node.api.status().await?;
+    let version = status["version"].as_str().context("the status has no version")?;
+    let numbers: Vec<u32> = version.split('.').map(str::parse).collect::<Result<_, _>>()?;
+    numbers.try_into().ok().with_context(|| format!("invalid version {version}"))
+}
+
+/// Runs `roo status` and `roo doctor` on `host`, which must understand the other nodes as far as `old_release` allows.
+async fn understands_the_others(host: &Host, old_release: [u32; 3]) -> Result<()> {
+    let status = text(&roo(Some(&host.node), &["status"]).await?);
+    let doctor = text(&roo(Some(&host.node), &["doctor", "--skip", "dns"]).await?);
+    ensure!(status.contains("ready"), "{status}");
+
+    if old_release < STATUS_CALLS_SINCE {
+        let is_new = release_of(host).await? != old_release;
+        ensure!(!is_new || doctor.contains("older release"), "{doctor}");
+        return Ok(());
+    }
+    for complaint in ["older release", "does not respond", "invalid message", "invalid request"] {
+        ensure!(!status.contains(complaint), "{status}");
+    }
+    ensure!(doctor.contains("descriptors") && !doctor.contains("older release"), "{doctor}");
+    ensure!(old_release < DOCTOR_CALLS_SINCE || !doctor.contains("was not checked"), "{doctor}");
+    Ok(())
 }
 
 /// Keeps one host down until the others have purged entries that it lacks, so that it can catch up only by a snapshot.
@@ -94,6 +124,7 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     ensure!(protect(&hosts[0].node, &upstream.url()).await?.status.is_success());
 
     let old_level: u8 = serde_json::from_value(hosts[0].node.api.status().await?["feature_level"].take())?;
+    let old_release = release_of(&hosts[0]).await?;
     // A release may have the current level. It then knows all fields, and can still open the data afterwards.
     let raises_level = old_level < FEATURE_LEVEL;
 
@@ -119,6 +150,10 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
             host.answers("/admin/users", 401).await?;
         }
         has_level(&hosts[index].node, old_level).await?;
+    }
+    for host in &hosts {
+        until("status and doctor cover both releases", async || understands_the_others(host, old_release).await)
+            .await?;
     }
     if raises_level {
         until("a new field is refused while an old node is a member", async || {
