@@ -175,4 +175,13 @@ mod tests {
             assert_eq!(state.successor(true, 3).is_some(), expected, "{own_links} {is_held_down} {can_lead}");
         }
     }
+
+    #[test]
+    fn a_report_has_its_released_bytes() {
+        let released = [2, 1, 172, 2, 3, 1, 0];
+        let reaches = BTreeSet::from([NodeId(1), NodeId(300)]);
+        let report = Report { reaches, links: 3, can_lead: true, is_held_down: false };
+
+        assert_eq!(postcard::to_stdvec(&report).expect("plain data"), released);
+    }
 }

@@ -143,7 +143,9 @@ pub(crate) async fn poll(store: &Store) {
 }
 
 /// The machine's time, the cluster's time and the uptime, in milliseconds. Releases up to 0.6.0 send and read only the first.
-pub(crate) fn response() -> (i64, i64, u64) {
+pub(crate) type Response = (i64, i64, u64);
+
+pub(crate) fn response() -> Response {
     (Timestamp::now().as_millisecond(), now().as_millisecond(), START.elapsed().as_millis() as u64)
 }
 

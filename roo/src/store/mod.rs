@@ -13,6 +13,8 @@ pub(crate) mod singleton;
 #[cfg(test)]
 pub(crate) mod testing;
 mod thread;
+#[cfg(test)]
+pub(crate) mod topic_samples;
 pub(crate) mod vault;
 pub(crate) mod write_check;
 

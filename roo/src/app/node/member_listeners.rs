@@ -164,4 +164,9 @@ mod tests {
             assert_eq!(Vec::from_iter(filtered(raft, bound)), expected, "{raft} {bound:?}");
         }
     }
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<Listeners, Listeners>(TOPIC);
+    }
 }

@@ -60,3 +60,13 @@ fn receive(control: &Control, mut message: &[u8]) -> Result<Bytes, String> {
     }
     Ok(Bytes::new())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<RateUsage, ()>(TOPIC);
+    }
+}

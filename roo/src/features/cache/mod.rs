@@ -52,3 +52,13 @@ pub(super) const FEATURE: Feature = Feature {
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check_json::<(), model::CacheUsage>(USAGE_TOPIC);
+    }
+}

@@ -114,4 +114,9 @@ mod tests {
             assert!(all.host.is_none() && all.prefix.is_empty());
         }
     }
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check_json::<u64, ()>(APPLIED_TOPIC);
+    }
 }

@@ -196,3 +196,13 @@ fn decode(key: &Key, entry: &Entry) -> Option<Record> {
     };
     (keys::record(&record.id()) == *key).then_some(record)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check_json::<registry::Event, ()>(EVENT_TOPIC);
+    }
+}

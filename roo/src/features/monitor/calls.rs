@@ -1,4 +1,5 @@
 //! Typed calls between nodes. Messages are in postcard: a change of their types needs a new topic.
+//! Each topic has a sample in `tests/fixtures/topics`.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -51,3 +51,13 @@ impl Monitor {
         calls::ask_all::<()>(&self.store, TOPIC, &(), TIMEOUT).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<(), ()>(TOPIC);
+    }
+}

@@ -131,3 +131,14 @@ fn merge(views: &[(&Node, &View)], status: &Status) -> (Health, Vec<InstanceHeal
     };
     (Health { state: state.to_owned(), healthy, total: instances.len() }, instances)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<String, Vec<String>>(CONTACTED_TOPIC);
+        crate::store::topic_samples::check::<Vec<String>, Vec<Option<View>>>(TOPIC);
+    }
+}

@@ -71,4 +71,9 @@ mod tests {
         assert_eq!(version(&CallError::Unsupported, None), None);
         assert_eq!(version(&CallError::Failed { reason: String::new() }, Some(2)), None);
     }
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<(), Identity>(TOPIC);
+    }
 }

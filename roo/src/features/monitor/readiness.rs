@@ -223,3 +223,14 @@ impl Monitor {
         checks
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<(String, Selection), Report>(TOPIC);
+        crate::store::topic_samples::check::<(String, Selection), LegacyReport>(LEGACY_TOPIC);
+    }
+}

@@ -257,4 +257,9 @@ mod tests {
         tokio::time::advance(LATE_AFTER).await;
         assert_eq!(progress.why_late().as_deref(), Some("it has been due for 10 minutes"));
     }
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<(), BackupStatus>(TOPIC);
+    }
 }

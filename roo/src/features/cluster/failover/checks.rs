@@ -78,3 +78,14 @@ async fn check(address: SocketAddr) -> Option<Check> {
     let timed_out = |_| Some(Err(format!("no response within {} s", CHECK_TIMEOUT.as_secs())));
     Some((address, timeout(CHECK_TIMEOUT, checking).await.unwrap_or_else(timed_out)?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::cluster::model::status::DnsFailover;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<Vec<DnsFailover>, Vec<Check>>(TOPIC);
+    }
+}

@@ -113,3 +113,13 @@ async fn poll(store: &Store, revision: u64) -> Option<Guards> {
 fn is_of_service(rule: &RouteDocument) -> bool {
     rule.source.as_deref().is_some_and(|source| source.starts_with(SOURCE_PREFIX))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<u64, Vec<(String, String)>>(TOPIC);
+    }
+}

@@ -89,4 +89,9 @@ mod tests {
         assert_eq!(reporters([(1, lost), (2, Peer { has_reported: true, ..lost })]), [false, false]);
         assert_eq!(reporters([(1, lost), (2, Peer { has_leader: true, ..lost })]), [false, false]);
     }
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<(), Peer>(TOPIC);
+    }
 }

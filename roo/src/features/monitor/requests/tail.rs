@@ -108,3 +108,13 @@ fn row(view: RequestView, node: &Id, has_query: bool) -> LiveRequest {
         request_id: view.request_id,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<TailRequest, TailResponse>(TOPIC);
+    }
+}

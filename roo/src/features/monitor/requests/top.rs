@@ -134,3 +134,13 @@ fn busiest<K: Ord>(rows: HashMap<K, Counts>, limit: usize) -> impl Iterator<Item
     rows.sort_by(|(a, of_a), (b, of_b)| of_b.requests.total_cmp(&of_a.requests).then_with(|| a.cmp(b)));
     rows.into_iter().take(limit)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<Filter, Tally>(TOPIC);
+    }
+}

@@ -325,3 +325,13 @@ fn fix_of_closed(state: &State, rule: Option<&RuleKey>, stored: &Stored) -> (Str
     };
     (fix, None)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<Selection, node::NodeResponse>(node::TOPIC);
+    }
+}

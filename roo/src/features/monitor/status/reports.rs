@@ -55,3 +55,13 @@ pub(crate) async fn learn_from_other_nodes(monitor: Arc<Monitor>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<Vec<String>, Vec<Option<Report>>>(TOPIC);
+    }
+}

@@ -67,3 +67,13 @@ pub(super) async fn ask(store: &Store, state: &State, selection: &Selection) -> 
     }
     worst
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<Selection, Answer>(TOPIC);
+    }
+}

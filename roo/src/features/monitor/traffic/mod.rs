@@ -191,3 +191,14 @@ impl Monitor {
         (Window { now: since_epoch().as_secs(), step, len: (seconds / step) as usize }, answers)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<TrafficQuery, Intervals>(TOPIC);
+        crate::store::topic_samples::check::<Ranking, HashMap<String, u64>>(SCORES_TOPIC);
+    }
+}

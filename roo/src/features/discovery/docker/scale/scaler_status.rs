@@ -215,3 +215,15 @@ fn merged(all: &Announced) -> BTreeMap<String, Status> {
     }
     merged
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check_json::<Announcement, Report>(ANNOUNCE);
+        crate::store::topic_samples::check::<(), ()>(WAKE);
+        crate::store::topic_samples::check_json::<(), Vec<Announcement>>(COPY);
+    }
+}
