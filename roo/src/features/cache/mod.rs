@@ -1,4 +1,6 @@
 //! Purges of the response cache, and its usage.
+//!
+//! A purge overwrites one store key, which each node watches.
 
 pub(crate) mod api;
 pub(crate) mod cli;

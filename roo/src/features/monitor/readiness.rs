@@ -1,4 +1,7 @@
 //! Whether all nodes serve a host's latest deployment, for `roo route wait`.
+//!
+//! It asks the router for the serving rules, and has each node read Docker, connect and run the health check. The results
+//! are further facts for `status::decide`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

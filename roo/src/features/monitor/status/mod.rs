@@ -1,5 +1,20 @@
 //! The status of each rule, with its cause and fix. This module collects the facts, [`mod@decide`] judges them, and all views only
 //! render the result.
+//!
+//! 1. Requests add their outcomes to the current version of their route (`upstream::evidence` in `roo-proxy`). The
+//!    dashboard's figures cannot serve for that: they include Roo's own responses, miss truncated ones, and outlive an
+//!    edit.
+//! 2. After a failure, `forward::route_check` requests `/`. A program that only embeds `roo-proxy` gets no such checks.
+//! 3. Each node supplies what only it knows in one call (`node`): outcomes, instance health, files, ports, and its Docker
+//!    daemon's outages and deployments. For routes with failures, a second call fetches the counts and the checks
+//!    (`reports`). A node without that call, such as one of 0.8.0, counts with the verdict in its summary.
+//! 4. The node that is asked adds up the outcomes (`outcomes`), and adds the stored route, pauses, certificates and the
+//!    quorum. `decide` tries each cause, and the worst verdict gives the state, the cause and the fix.
+//! 5. The route list, the attention list and notifications render that result. No code parses a message.
+//!    `notify/histories_test.rs` runs generated days through these steps.
+//!
+//! A node with failures also fetches the other nodes' counts every 5 s, and forgets the failures that those counts have
+//! outdated. So a restart of another node does not bring the failures back.
 
 mod causes;
 mod cluster;

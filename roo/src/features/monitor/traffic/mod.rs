@@ -1,4 +1,7 @@
 //! Requests, errors, bytes and latency, summed over all nodes. The last hour is in memory, and [`archive`] has 30 days.
+//!
+//! Each node samples its request metrics every 10 s. Every minute, it adds the samples to one checksummed file per
+//! interval.
 
 pub(super) mod archive;
 mod coverage;
