@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use crate::config::authority::AcmeConfig;
 use crate::error::OrderErrorKind;
 use crate::http_client::WebClient;
-use crate::schedule::attempts::one_line;
+use crate::schedule::failure::one_line;
 use crate::schedule::ledger::Ledger;
 
 const TIMEOUT: Duration = Duration::from_secs(8);

@@ -12,9 +12,10 @@ use crate::config::challenge::Challenge;
 use crate::config::rate_limits::later;
 use crate::dns::DnsError;
 use crate::error::with_sources;
-use crate::schedule::attempts::{Cause, Failure, FailureKind};
+use crate::schedule::attempts::Cause;
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::{Held, Scope};
+use crate::schedule::failure::{Failure, FailureKind};
 use crate::schedule::limit_scope;
 use crate::storage::record::RecordError;
 use crate::storage::{Item, VaultError};
@@ -208,7 +209,7 @@ impl IssueError {
             _ => (None, false),
         };
         let revocation = self.ends_revocation();
-        Failure { error: with_sources(self), kind, retry_at, challenge, is_validation, types: 0, ca: None, revocation }
+        Failure { error: with_sources(self), kind, retry_at, challenge, is_validation, ca: None, revocation }
     }
 }
 

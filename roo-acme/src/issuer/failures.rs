@@ -18,9 +18,10 @@ use crate::issuer::dns_watch;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::store::{FencedStore, attempts_of};
-use crate::schedule::attempts::{Attempts, Cause, Failure, one_line};
+use crate::schedule::attempts::{Attempts, Cause};
 use crate::schedule::ca_selection::{Choice, Seeker, choose};
 use crate::schedule::challenge_history::ChallengeHistory;
+use crate::schedule::failure::{Errors, FailedAttempt, Failure, one_line};
 use crate::storage::{Vault, VaultError};
 
 /// Records failures in the ledgers and in the attempts of the name, and schedules the retry.
@@ -42,7 +43,7 @@ impl<V: Vault> FailureRecorder<V> {
         request: Option<Timestamp>,
     ) -> Result<Attempts, ClaimLost> {
         let now = self.store.now();
-        let mut failure = self.describe(name, ca, error, now);
+        let failure = self.describe(name, ca, error, now);
         let error_kind = error.kind(ca);
         let history = self.update_history(name, &failure, error_kind).await;
         metrics::counter!("roo_acme_orders_total", "result" => failure.kind.label()).increment(1);
@@ -52,33 +53,41 @@ impl<V: Vault> FailureRecorder<V> {
         let may_retry_provider =
             kinds.len() > 1 && kinds.contains(&Challenge::Dns01) && !self.ledgers.is_rationed(name);
         let provider_error = history.provider_error().filter(|_| may_retry_provider && failure.challenge.is_some());
-        let types = kinds.len() - usize::from(provider_error.is_some());
-        if failure.challenge.is_some() {
-            failure.types = types;
-        }
 
         let earlier = self.store.attempts(name).await;
         let is_unread = earlier.as_ref().is_err_and(IssueError::is_of_store);
         let earlier = earlier.unwrap_or_default();
-        let left = self.remaining_validity(name, now).await;
-        let mut attempts = Attempts::after(earlier.as_ref(), &failure, now, fastrand::f64(), left);
-        attempts.at_acme = ca.is_some() || self.authority.validates(name);
-        attempts.txt_misses = attempts.txt_misses.saturating_add(u8::from(error_kind == OrderErrorKind::TxtMissed));
+        let attempt = FailedAttempt {
+            at: now,
+            jitter: fastrand::f64(),
+            validity_left: self.remaining_validity(name, now).await,
+            challenge_types: kinds.len() - usize::from(provider_error.is_some()),
+            is_at_acme: ca.is_some() || self.authority.validates(name),
+            has_missed_txt: error_kind == OrderErrorKind::TxtMissed,
+            cause: cause_of(name, error, &kinds),
+            errors: list_errors(earlier.as_ref(), &failure, error_kind, &history, &kinds),
+            request,
+            failure,
+        };
+        let mut attempts = Attempts::after(earlier.as_ref(), &attempt);
+        let failure = attempt.failure;
         attempts.note_settings(Fingerprint::of(&self.authority));
-        list_errors(&mut attempts, &failure, error_kind, &history, &kinds);
-        set_cause(&mut attempts, name, ca, error, &kinds).await;
 
         if let Some(config) = ca {
+            // From the first failed validation on, a change of the name's addresses ends the backoff.
+            if attempts.cause == Some(Cause::Validation) && attempts.dns.is_none() {
+                attempts.dns = dns_watch::initial_state(config, name).await;
+            }
             self.note_at_ca(config, name, error, &failure, &mut attempts).await?;
         }
-        attempts.note_request(request, earlier.as_ref(), &failure, types);
+        attempts.hurry_untried_types(&failure);
         if provider_error.is_some() && failure.retry_at.is_none() && !error.is_of_ca() {
             attempts.retry_provider(earlier.as_ref(), &failure, fastrand::f64());
         }
 
         let own_errors = provider_error.into_iter().chain([failure.error.as_str()]).map(one_line).collect();
         let ca_count = self.several_cas(name).map_or(1, |cas| cas.for_name(name).count());
-        attempts.note_request_errors(earlier.as_ref(), &failure, own_errors, ca_count);
+        attempts.note_request_errors(&failure, own_errors, ca_count);
 
         if is_unread {
             // Saving would reset the stored count of failures, and with it the backoff.
@@ -188,39 +197,31 @@ impl<V: Vault> FailureRecorder<V> {
 
 /// Lists the error of `failure` and the last error of each failing challenge type in `kinds`, with the error to fix first.
 fn list_errors(
-    attempts: &mut Attempts,
+    earlier: Option<&Attempts>,
     failure: &Failure,
     error_kind: OrderErrorKind,
     history: &ChallengeHistory,
     kinds: &[Challenge],
-) {
-    let lists_challenges = attempts.challenge.is_some() && !failure.revocation;
+) -> Errors {
+    let has_failed_challenge =
+        failure.challenge.is_some() || earlier.is_some_and(|earlier| earlier.challenge.is_some());
     let mut results = history.failures();
-    results.retain(|result| lists_challenges && kinds.contains(&result.challenge));
+    results.retain(|result| has_failed_challenge && !failure.revocation && kinds.contains(&result.challenge));
 
-    let mut messages = Vec::new();
+    let (mut messages, mut error_kinds) = (Vec::new(), Vec::new());
     if results.iter().all(|result| Some(result.challenge) != failure.challenge) {
         messages.push(one_line(&failure.error));
-        attempts.error_kinds.push((failure.challenge, error_kind));
+        error_kinds.push((failure.challenge, error_kind));
     }
     for result in results {
         messages.extend(result.error.clone());
-        attempts.error_kinds.push((Some(result.challenge), result.error_kind));
+        error_kinds.push((Some(result.challenge), result.error_kind));
     }
-    attempts.last_error = messages.join("; ");
+    Errors { text: messages.join("; "), kinds: error_kinds }
 }
 
-/// Records the cause of the failure and, after a failed validation, the name's DNS state.
-async fn set_cause(
-    attempts: &mut Attempts,
-    name: &str,
-    ca: Option<&AcmeConfig>,
-    error: &IssueError,
-    kinds: &[Challenge],
-) {
+/// A failed validation is a cause only for a name that the CA reaches at its DNS addresses.
+fn cause_of(name: &str, error: &IssueError, kinds: &[Challenge]) -> Option<Cause> {
     let uses_addresses = !is_address(name) && kinds.iter().any(|kind| *kind != Challenge::Dns01);
-    attempts.cause = error.failure_cause().filter(|cause| *cause != Cause::Validation || uses_addresses);
-    if let Some(config) = ca.filter(|_| attempts.cause == Some(Cause::Validation) && attempts.dns.is_none()) {
-        attempts.dns = dns_watch::initial_state(config, name).await;
-    }
+    error.failure_cause().filter(|cause| *cause != Cause::Validation || uses_addresses)
 }

@@ -47,6 +47,7 @@ use crate::issuer::error::IssueError;
 use crate::issuer::outcome::Outcome;
 use crate::issuer::state::{Memory, World};
 use crate::schedule::attempts::Attempts;
+use crate::schedule::failure::FailedAttempt;
 use crate::schedule::request::Wishes;
 use crate::storage::boxed::{BoxFuture, BoxedVault};
 use crate::storage::{Claim, Vault, VaultError};
@@ -402,7 +403,7 @@ pub(crate) async fn keep_until_lost<V: Vault>(vault: &V, claim: &Claim, claimed_
 fn panicked(now: Timestamp) -> Outcome {
     let failure = IssueError::Panicked.failure(now);
     tracing::error!(error = failure.error, "a job panicked");
-    let attempts = Attempts::after(None, &failure, now, fastrand::f64(), None);
+    let attempts = Attempts::after(None, &FailedAttempt::new(failure, now, fastrand::f64()));
     Outcome::Failed { attempts, pause_until: None }
 }
 

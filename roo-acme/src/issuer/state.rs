@@ -385,12 +385,12 @@ mod tests {
     use super::*;
     use crate::Certificate;
     use crate::config::authority::AcmeConfig;
-    use crate::schedule::attempts::{Failure, FailureKind};
+    use crate::schedule::failure::{Failure, FailureKind};
 
     fn failed(waits_hours: i64) -> Outcome {
         let retry_at = Timestamp::now().checked_add(jiff::SignedDuration::from_hours(waits_hours)).unwrap();
         let failure = Failure::new(String::new(), FailureKind::Refused, Some(retry_at));
-        Outcome::Failed { attempts: Attempts::after(None, &failure, Timestamp::now(), 0.0, None), pause_until: None }
+        Outcome::Failed { attempts: Attempts::after_failure(None, &failure, Timestamp::now()), pause_until: None }
     }
 
     fn due(memory: &mut Memory, wanted: &[&str]) -> (Vec<String>, Option<Timestamp>) {
@@ -435,7 +435,7 @@ mod tests {
         let held = |scope| Outcome::Held(Held { until, scope, why: String::new() });
         let refused = |pause_until| {
             let failure = Failure::new(String::new(), FailureKind::Refused, Some(until));
-            let attempts = Attempts { at_acme: true, ..Attempts::after(None, &failure, Timestamp::now(), 0.0, None) };
+            let attempts = Attempts { at_acme: true, ..Attempts::after_failure(None, &failure, Timestamp::now()) };
             Outcome::Failed { attempts, pause_until }
         };
         let cases = [
@@ -482,7 +482,7 @@ mod tests {
         let mut memory = Memory { clock: Clock::new(time), ..Memory::default() };
         assert_eq!(due(&mut memory, &["a.example"]).0, ["a.example"]);
         let failure = Failure::new(String::new(), FailureKind::Refused, None);
-        let attempts = Attempts::after(None, &failure, memory.clock.now(), 0.0, None);
+        let attempts = Attempts::after_failure(None, &failure, memory.clock.now());
         memory.note(&Authority::Internal, "a.example".to_owned(), Outcome::Failed { attempts, pause_until: None });
         assert!(due(&mut memory, &["a.example"]).0.is_empty());
         ahead.store(false, Relaxed);

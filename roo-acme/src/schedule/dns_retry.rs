@@ -9,8 +9,10 @@ use jiff::Timestamp;
 
 use crate::config::challenge::Challenges;
 use crate::config::rate_limits::later;
-use crate::schedule::attempts::{Attempts, Failure, next_validation};
+use crate::schedule::attempts::Attempts;
 use crate::schedule::backoff::Backoff;
+use crate::schedule::failure::Failure;
+use crate::schedule::next_attempt::next_validation;
 use crate::schedule::request::Wish;
 
 /// From when Roo sees a TXT record until the validation, by the number of records that the CA has missed.

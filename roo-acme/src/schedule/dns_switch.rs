@@ -10,7 +10,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::probe::reachability::Reachability;
-use crate::schedule::attempts::{Attempts, Cause, next_validation};
+use crate::schedule::attempts::{Attempts, Cause};
+use crate::schedule::next_attempt::next_validation;
 
 /// Early attempts of each kind between two certificates, so that flapping DNS cannot spend the CA's limits.
 const EARLY_ATTEMPTS_MAX: u8 = 2;

@@ -4,13 +4,17 @@
 //! clock must confirm that time to within two days. A staging CA waits until the last hour.
 
 pub(crate) mod attempts;
+#[cfg(test)]
+mod attempts_test;
 pub(crate) mod backoff;
 pub(crate) mod ca_selection;
 pub(crate) mod challenge_history;
 pub(crate) mod dns_retry;
 pub(crate) mod dns_switch;
+pub(crate) mod failure;
 pub(crate) mod ledger;
 pub(crate) mod limit_scope;
+pub(crate) mod next_attempt;
 pub(crate) mod on_demand;
 pub(crate) mod queue;
 pub(crate) mod request;

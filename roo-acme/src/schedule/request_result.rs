@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use jiff::SignedDuration;
 use serde::{Deserialize, Serialize};
 
-use crate::schedule::attempts::{Attempts, Failure};
+use crate::schedule::attempts::Attempts;
+use crate::schedule::failure::Failure;
 use crate::schedule::request::Wish;
 
 /// A request has failed if its next attempt starts later than this.
@@ -36,21 +37,8 @@ impl Attempts {
     }
 
     /// Adds the `errors` of the last attempt to the pending request, if there is one. The name can use `ca_count` CAs.
-    pub(crate) fn note_request_errors(
-        &mut self,
-        earlier: Option<&Self>,
-        failure: &Failure,
-        errors: Vec<String>,
-        ca_count: usize,
-    ) {
-        if self.wish.is_none() {
-            return;
-        }
-        let so_far = earlier.filter(|earlier| earlier.wish == self.wish).and_then(|earlier| earlier.request.clone());
-        let result = self.request.insert(so_far.unwrap_or_default());
-        if result.is_final {
-            return;
-        }
+    pub(crate) fn note_request_errors(&mut self, failure: &Failure, errors: Vec<String>, ca_count: usize) {
+        let Some(result) = self.request.as_mut().filter(|result| !result.is_final) else { return };
 
         for error in errors {
             if !result.errors.contains(&error) {

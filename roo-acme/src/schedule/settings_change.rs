@@ -8,7 +8,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::config::fingerprint::Fingerprint;
-use crate::schedule::attempts::{AtCa, Attempts, next_validation};
+use crate::schedule::attempts::{AtCa, Attempts};
+use crate::schedule::next_attempt::next_validation;
 
 /// Bounds the early attempts if a credential is different at every start.
 const FINGERPRINTS_MAX: usize = 16;
