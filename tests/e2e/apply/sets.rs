@@ -118,9 +118,9 @@ async fn a_set_changes_and_prunes_only_its_own_entries() -> Result<()> {
     Ok(())
 }
 
-/// Two of the applies go to the same node.
+/// Two of the applies go to the same node. A unit test of `routes/apply` forces two applies to overlap.
 #[tokio::test]
-async fn of_concurrent_applies_one_wins_whole() -> Result<()> {
+async fn applies_that_start_together_all_succeed_and_leave_one_file_whole() -> Result<()> {
     let context = Context::new();
     let cluster = crate::support::cluster::Cluster::start(&context, 2, &[]).await?;
     let roo = Cli::new(&context, &cluster.nodes[0].api);

@@ -1,6 +1,8 @@
 //! Route files applied to a real store.
 #![allow(clippy::unwrap_used)]
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use roo_kv::{Scan, Secret};
 use serde_json::{Value, json};
 
@@ -140,5 +142,49 @@ async fn a_refused_entry_changes_nothing() {
         }
         assert_eq!(node.applier.store.revision(), before);
     }
+    node.applier.store.shutdown().await;
+}
+
+/// Holds the first write of each of two applies until both have planned.
+struct Overlapping {
+    planned: std::sync::Barrier,
+    writes: AtomicUsize,
+}
+
+impl Caller for Overlapping {
+    fn author(&self) -> Author {
+        Author::default()
+    }
+
+    fn writer(&self) -> Writer {
+        Writer::Admin
+    }
+
+    fn before_write(&self, _: Vec<Op>) {
+        if self.writes.fetch_add(1, Ordering::SeqCst) < 2 {
+            tokio::task::block_in_place(|| self.planned.wait());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_concurrent_applies_one_wins_whole() {
+    let node = Node::start().await;
+    // Applies take turns on one node, so the second applier stands for another node.
+    let other = Applier { routes: RouteCache::detached(), ..node.applier.clone() };
+    let caller = Arc::new(Overlapping { planned: std::sync::Barrier::new(2), writes: AtomicUsize::new(0) });
+
+    // The files share no key, so only the comparison of the last apply can make one of them plan again.
+    let files = [json!({ "routes": { "a.test": "a:80" } }), json!({ "routes": { "b.test": "b:80" } })];
+    let (first, second) = tokio::join!(
+        node.applier.apply(request(&files[0]), caller.clone()),
+        other.apply(request(&files[1]), caller.clone())
+    );
+    let (first, second) = (first.unwrap(), second.unwrap());
+    assert_eq!(caller.writes.load(Ordering::SeqCst), 3);
+
+    let last = if first.revision > second.revision { &files[0] } else { &files[1] };
+    let again = node.apply(last, false).await.unwrap();
+    assert_eq!((again.changes.len(), again.unchanged), (0, 1), "the last apply has pruned the other's route");
     node.applier.store.shutdown().await;
 }

@@ -8,6 +8,7 @@ use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{RouteDocument, fields};
 use serde_json::Value;
 
+use super::ownership::Action;
 use super::{Planner, Step, change, put};
 use crate::features::routes::apply::Error;
 use crate::features::routes::apply::current::Current;
@@ -17,12 +18,12 @@ use crate::features::routes::apply::model::EntryKind::Policy;
 use crate::features::routes::apply::model::EntryProblem;
 use crate::features::routes::prepare::Refusal;
 use crate::features::routes::protections::{Loss, weakened};
-use crate::features::routes::{self, StoredPolicy, Writer, literals, validate, value};
+use crate::features::routes::{self, StoredPolicy, Writer, validate, value};
 use crate::store::keys;
 
 impl Planner<'_> {
     pub(super) fn plan_policies(&mut self, desired: &DesiredState<'_>, remaining: &[Key]) -> Result<(), Error> {
-        let users = PolicyUsers::new(self.current, desired, remaining);
+        let users = PolicyUsers::new(self.input.current, desired, remaining);
         self.check_exceptions(desired)?;
         self.plan_listed_policies(desired, &users)?;
         self.prune_policies(desired, &users)?;
@@ -31,17 +32,17 @@ impl Planner<'_> {
     }
 
     fn plan_listed_policies(&mut self, desired: &DesiredState<'_>, users: &PolicyUsers<'_>) -> Result<(), Error> {
-        let current = self.current;
+        let current = self.input.current;
         for (name, (written, policy)) in &desired.policies {
             let key = keys::policy(name);
             let seen = current.policies.get(name).map(|entry| entry.mod_revision);
-            let before = self.policies_before.get(name).cloned();
+            let before = self.before.policies.get(name).cloned();
             let owner = seen.map(|_| current.policy_owner(name));
             let Some(action) = self.action(Policy, written, owner, before.as_ref() == Some(policy)) else { continue };
 
             self.check_hosts(name)?;
             if let Err(invalid) = routes::check_policy_size(policy, before.as_ref(), users.total(name)) {
-                self.conflicts.push(desired::problem(Policy, written, invalid));
+                self.draft.conflicts.push(desired::problem(Policy, written, invalid));
             }
 
             let old = current.document(&key);
@@ -49,27 +50,25 @@ impl Planner<'_> {
             // Listed routes are compared with their policies merged in.
             if users.unlisted(name) > 0 {
                 let lost = weakened(&old, &new).into_iter().filter(Loss::needs_consent);
-                self.plan.losses.extend(lost.map(|loss| EntryLoss::Policy(name.clone(), loss)));
+                self.draft.losses.extend(lost.map(|loss| EntryLoss::Policy(name.clone(), loss)));
             }
-            self.plan
-                .warnings
-                .extend(literals::in_document(&new).iter().map(|warning| format!("policy {name} {warning}")));
+            self.draft.warnings.check_policy(name, &new);
 
             let mut ops = value::policy_ops(&current.vault, name, Some(policy))?;
-            ops.push(put(keys::policy_set(name), self.set.to_owned().into()));
-            self.plan.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops });
-            self.plan.level = self.plan.level.max(policy.feature_level());
+            ops.push(put(keys::policy_set(name), self.input.set.to_owned().into()));
+            self.draft.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops });
+            self.draft.level = self.draft.level.max(policy.feature_level());
 
-            self.policies_after.insert(name.clone(), policy.clone());
-            self.state.table.set_policy(name, policy.clone());
+            self.after.policies.insert(name.clone(), policy.clone());
+            self.after.state.table.set_policy(name, policy.clone());
             let stored = StoredPolicy { revision: seen.unwrap_or(Revision(0)), parsed: Ok(policy.clone()) };
-            self.state.policies.insert_mut(name.clone(), stored);
+            self.after.state.policies.insert_mut(name.clone(), stored);
         }
         Ok(())
     }
 
     fn prune_policies(&mut self, desired: &DesiredState<'_>, users: &PolicyUsers<'_>) -> Result<(), Error> {
-        let current = self.current;
+        let current = self.input.current;
         for (name, entry) in current.policies.iter().filter(|(name, _)| !desired.policies.contains_key(*name)) {
             let key = keys::policy(name);
             if !self.is_pruned(&key, || current.policy_owner(name)) {
@@ -77,21 +76,21 @@ impl Planner<'_> {
             }
 
             self.check_hosts(name)?;
-            self.state.table.remove_policy(name);
+            self.after.state.table.remove_policy(name);
             if users.total(name) > 0 {
                 let message = format!("it would be pruned, but routes use it; `roo policy show {name}` lists them");
-                self.conflicts.push(EntryProblem::new(Policy, name.as_str(), message));
+                self.draft.conflicts.push(EntryProblem::new(Policy, name.as_str(), message));
             }
 
-            let change = change(Policy, name, "remove", &current.document(&key), &Value::Null);
+            let change = change(Policy, name, Action::Remove, &current.document(&key), &Value::Null);
             let ops = value::policy_ops(&current.vault, name, None)?;
-            self.plan.steps.push(Step { change, key, seen: Some(entry.mod_revision), ops });
+            self.draft.steps.push(Step { change, key, seen: Some(entry.mod_revision), ops });
         }
         Ok(())
     }
 
     fn check_policy_users(&self, users: &PolicyUsers<'_>) -> Result<(), Error> {
-        for (name, policy) in &self.policies_after {
+        for (name, policy) in &self.after.policies {
             let covered = users.covered(policy);
             if covered + users.listed(name) == 0 {
                 continue;
@@ -99,7 +98,7 @@ impl Planner<'_> {
 
             let after = covered.max(users.total(name));
             if let Err(invalid) = routes::check_policy_users(name, policy, after)
-                && after > self.state.users(name).len()
+                && after > self.after.state.users(name).len()
             {
                 return Err(Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]));
             }
@@ -110,21 +109,22 @@ impl Planner<'_> {
     /// Before the policies are set, which derives the rules.
     fn check_exceptions(&self, desired: &DesiredState<'_>) -> Result<(), Error> {
         let mut listed = desired.policies.iter().map(|(name, (_, policy))| (name, policy));
-        let is_kept = |name| !(self.request.prune && self.current.policy_owner(name).is_set(self.set));
+        let is_kept =
+            |name| !(self.input.request.prune && self.input.current.policy_owner(name).is_set(self.input.set));
         let kept =
-            self.policies_before.iter().filter(|(name, _)| is_kept(name) && !desired.policies.contains_key(*name));
+            self.before.policies.iter().filter(|(name, _)| is_kept(name) && !desired.policies.contains_key(*name));
         let all = kept.chain(listed.clone());
-        let is_changed = |(name, policy): &(_, &NamedPolicy)| self.policies_before.get(*name) != Some(policy);
+        let is_changed = |(name, policy): &(_, &NamedPolicy)| self.before.policies.get(*name) != Some(policy);
         let Some((name, _)) = listed.find(|it| it.1.hosts().is_some() && is_changed(it)) else { return Ok(()) };
         let problem = |invalid| Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]);
-        validate::check_exceptions(&self.state, all).map_err(problem)
+        validate::check_exceptions(&self.after.state, all).map_err(problem)
     }
 
     /// Only an administrator may replace or remove a policy that has `hosts`.
     fn check_hosts(&self, name: &PolicyName) -> Result<(), Error> {
         let has_hosts =
-            self.state.has_hosts(name) || self.policies_before.get(name).and_then(NamedPolicy::hosts).is_some();
-        match self.caller.writer() {
+            self.after.state.has_hosts(name) || self.before.policies.get(name).and_then(NamedPolicy::hosts).is_some();
+        match self.input.caller.writer() {
             Writer::Scoped { .. } if has_hosts => Err(Error::Refused(Refusal::AdminOnly(&fields::policy_hosts()[0]))),
             _ => Ok(()),
         }

@@ -1,0 +1,129 @@
+//! The steps of a plan that write or remove routes.
+
+use roo_kv::{Key, Op, Revision};
+use roo_proxy::policy::PolicyName;
+use roo_proxy::{RouteDocument, RuleKey};
+use serde_json::Value;
+
+use super::ownership::Action;
+use super::{Planner, Step, change, put};
+use crate::features::routes::apply::current::Owner;
+use crate::features::routes::apply::desired::{self, DesiredState};
+use crate::features::routes::apply::model::EntryKind::Route;
+use crate::features::routes::apply::model::{EntryChange, EntryProblem};
+use crate::features::routes::apply::{Error, SOURCE_PREFIX};
+use crate::features::routes::{Prepared, Stored, validate, value};
+use crate::store::keys;
+
+impl Planner<'_> {
+    /// Returns the keys of the routes that are not listed and stay.
+    pub(super) fn prune_routes(&mut self, desired: &DesiredState<'_>) -> Vec<Key> {
+        let current = self.input.current;
+        let mut remaining = Vec::new();
+        for (key, entry) in current.routes.iter().filter(|(key, _)| !desired.routes.contains_key(*key)) {
+            let rule = self.is_pruned(key, || Owner::of_route(entry)).then(|| keys::rule_of(key.as_str())).flatten();
+            let Some(rule) = rule else {
+                remaining.push(key.clone());
+                continue;
+            };
+
+            let old = current.document(key);
+            self.note_loss_of_removal(&rule, &old);
+            let change = change(Route, &rule, Action::Remove, &old, &Value::Null);
+            let ops = vec![Op::Delete { key: key.clone() }];
+            self.draft.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops });
+            self.after.changed_rules.push((rule, None));
+        }
+        remaining
+    }
+
+    pub(super) fn plan_route(
+        &mut self,
+        key: Key,
+        name: &str,
+        rule: RuleKey,
+        mut prepared: Prepared,
+    ) -> Result<(), Error> {
+        if let Some(reason) = self.after.state.reserved(&rule) {
+            self.draft.conflicts.push(EntryProblem::new(Route, name, reason));
+            return Ok(());
+        }
+
+        prepared.route.source = Some(format!("{SOURCE_PREFIX}{}", self.input.set));
+        let route = &prepared.route;
+        let owner = self.owner_of_route(&key);
+        let stored = self.comparable_stored_route(&key, route, owner.as_ref());
+        let action = self.action(Route, name, owner, stored.as_ref() == Some(route));
+
+        // A route that is not written can still lose a protection, through a policy that the plan changes.
+        let is_changed = |name: &PolicyName| self.before.policies.get(name) != self.after.policies.get(name);
+        if action.is_none() && !route.settings().policies.iter().any(is_changed) {
+            return Ok(());
+        }
+
+        let served = match route.with_policies(|name| self.after.policies.get(name)) {
+            Ok(served) => served,
+            Err(error) => {
+                let field = Some("policies".to_owned());
+                self.draft.conflicts.push(EntryProblem { field, ..EntryProblem::new(Route, name, error) });
+                return Ok(());
+            }
+        };
+        self.note_losses_of_route(&key, &rule, stored, route, served);
+
+        let Some(action) = action else { return Ok(()) };
+        let change = change(Route, &rule, action, &self.input.current.document(&key), &value::document(route));
+        self.add_route_step(key, name, rule, prepared, change)
+    }
+
+    /// The route of a stopped container counts as not stored, so that the set can take its key.
+    fn owner_of_route(&self, key: &Key) -> Option<Owner> {
+        let current = self.input.current;
+        let entry = current.routes.get(key).filter(|entry| !current.stopped.has_route(key, entry.mod_revision));
+        entry.map(Owner::of_route)
+    }
+
+    /// The stored route, without the differences from `listed` that only say who wrote it.
+    fn comparable_stored_route(
+        &self,
+        key: &Key,
+        listed: &RouteDocument,
+        owner: Option<&Owner>,
+    ) -> Option<RouteDocument> {
+        let mut stored = self.input.current.route(key)?;
+        stored.source.clone_from(&listed.source);
+        // Within the set, a change between a scoped token and an administrator must be written. Outside, it is no conflict.
+        if !owner.is_some_and(|owner| owner.is_set(self.input.set)) {
+            stored.set_scoped(listed.is_scoped());
+        }
+        Some(stored)
+    }
+
+    /// Checks that the route may be written, and adds its write to the plan.
+    fn add_route_step(
+        &mut self,
+        key: Key,
+        name: &str,
+        rule: RuleKey,
+        prepared: Prepared,
+        change: EntryChange,
+    ) -> Result<(), Error> {
+        let (current, state) = (self.input.current, &mut self.after.state);
+        let route = &prepared.route;
+        let named = &route.settings().policies;
+        self.input.caller.writer().check_login(&state.table, &rule).map_err(Error::Refused)?;
+        validate::check_derived_rules(&rule, (&state.table, state.named_by(&rule)), (&state.table, named))
+            .map_err(|invalid| Error::Invalid(vec![desired::problem(Route, name, invalid)]))?;
+
+        let ops = vec![put(key.clone(), prepared.seal(&current.vault, &key, None)?)];
+        let seen = current.routes.get(&key).map(|entry| entry.mod_revision);
+        let parsed = Ok((rule.origin.clone(), route.clone()));
+        let served = Some(rule.origin.clone());
+        state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
+
+        self.draft.steps.push(Step { change, key, seen, ops });
+        self.draft.level = self.draft.level.max(prepared.level);
+        self.after.changed_rules.push((rule, Some(prepared.route)));
+        Ok(())
+    }
+}
