@@ -64,6 +64,8 @@ pub(crate) struct Activity {
     pub(crate) resets: Cell<bool>,
     /// Whether what is written next is the last, and the connection shut down right behind it.
     pub(crate) ends: Cell<bool>,
+    /// Whether the memory budget has closed the connection.
+    pub(crate) is_evicted: Cell<bool>,
     /// Bytes that came in, and that went out.
     received: Cell<u64>,
     sent: Cell<u64>,
@@ -399,6 +401,7 @@ impl Sweep {
             retired: Cell::new(false),
             resets: Cell::new(false),
             ends: Cell::new(false),
+            is_evicted: Cell::new(false),
             received: Cell::new(0),
             sent: Cell::new(0),
             info: OnceCell::new(),

@@ -266,6 +266,10 @@ impl<'a> Observed<'a> {
 impl Drop for Observed<'_> {
     #[inline(always)]
     fn drop(&mut self) {
+        // An eviction fails the connection's writes, as a client's disconnect does.
+        if self.record.end == End::Left && self.record.client.activity.is_evicted.get() {
+            self.record.end = End::Stuck;
+        }
         self.record.record_end(self.request);
         self.record.observe(Some(self.request), &self.id);
     }

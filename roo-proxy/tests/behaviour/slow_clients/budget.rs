@@ -1,11 +1,12 @@
 //! A full memory budget closes transfers that have stopped, and lets new large transfers wait.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Response;
-use roo_proxy::Config;
+use roo_proxy::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config};
 use serde_json::json;
 use socket2::SockRef;
 use tempfile::TempDir;
@@ -46,11 +47,25 @@ async fn until_evicted(bench: &Bench, open: impl Fn() -> usize) {
     until("the budget holds", || open() <= CLIENTS * 3 / 4 && bench.control.stalled_bytes() <= BUDGET).await;
 }
 
+fn logging_to(path: &Path) -> Config {
+    let to = AccessTo::File(path.into());
+    let log = AccessLog { to, format: AccessFormat::Json, only: AccessOnly::All, node: "node".into() };
+    Config { access_log: Some(log), ..Config::default() }
+}
+
+/// No client has left so far.
+async fn assert_logged_as_stuck(log: &Path) {
+    let text = || std::fs::read_to_string(log).unwrap();
+    until("the evictions are logged", || text().matches(r#""end":"#).count() >= CLIENTS / 4).await;
+    assert!(text().contains(r#""end":"stuck""#) && !text().contains(r#""end":"left""#), "{}", text());
+}
+
 #[tokio::test]
 async fn stalled_downloads_are_evicted_and_others_are_served() {
     for version in VERSIONS {
         let (upstream, other) = (endless("HTTP/1.1 200 OK\r\n\r\n").await, Upstream::echo("other").await);
-        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let (bench, _directory) = start(logging_to(log.path()), &json!({"to": upstream.url()}));
         let mut calls = Vec::new();
         for _ in 0..CLIENTS {
             calls.push(Call::get(&bench, version).await);
@@ -59,6 +74,8 @@ async fn stalled_downloads_are_evicted_and_others_are_served() {
         bench.control.set_memory_budget(BUDGET);
         bench.control.set_stopped_after(SOON_STOPPED);
         until_evicted(&bench, || bench.control.stats().requests).await;
+        assert_logged_as_stuck(log.path()).await;
+
         bench.only_routes(&[("shop.test:https", other.url())]);
         assert_eq!(Call::get(&bench, version).await.seen().await["name"], "other");
     }
