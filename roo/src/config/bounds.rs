@@ -16,7 +16,7 @@ const HEADER_BYTES: RangeInclusive<usize> = 1_024..=1_048_576;
 const STORE_BYTES_MIN: usize = 16 << 20;
 /// Every node holds them in memory.
 const SITE_BYTES: RangeInclusive<usize> = 1 << 20..=1 << 30;
-/// Less would close single transfers.
+/// Less would hold only a few fast transfers.
 const MEMORY_BUDGET_MIN: usize = 16 << 20;
 const CONNECTIONS: RangeInclusive<usize> = 1..=10_000_000;
 

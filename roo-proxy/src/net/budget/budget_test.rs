@@ -107,6 +107,21 @@ async fn an_overflow_refuses_waiting_transfers_before_it_closes_the_slowest() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transfer_that_exceeds_the_budget_by_itself_is_closed_only_beside_others() {
+    install();
+    let context = Context::from_waker(Waker::noop());
+    let mut large = Stall::default();
+    for second in 0..20 {
+        assert!(large.poll_evicted(&context, second * MOVED_BYTES_MIN, LIMIT * 2).is_pending());
+        tick().await;
+    }
+
+    let _of_other_workers = Charge::new(LIMIT + 1);
+    sweep();
+    assert!(large.poll_evicted(&context, 20 * MOVED_BYTES_MIN, LIMIT * 2).is_ready());
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiting_transfers_begin_in_order_or_are_refused_after_thirty_seconds() {
     install();
     let _others = Charge::new(LIMIT / 8 * 7 - LARGE_BYTES / 2);

@@ -129,7 +129,13 @@ impl Stalls {
             if own <= share || budget.bytes_of(Use::Transfer) + margin(budget) <= budget.overflow_bytes() {
                 return;
             }
-            own -= self.entries[&id].bytes;
+
+            // The socket buffers of one fast transfer can exceed a small budget. That alone is no reason to close the transfer.
+            let bytes = self.entries[&id].bytes;
+            if bytes == own && budget.bytes_of(Use::Transfer).saturating_sub(bytes) <= budget.limit() {
+                return;
+            }
+            own -= bytes;
             self.evict(id);
         }
     }
