@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::Context as _;
-use http::{Method, Response};
-use http_body_util::Full;
+use http::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -64,38 +63,12 @@ fn oauth2_proxy(context: &Context, program: &Path, address: SocketAddr) -> Resul
     Process::spawn(command, &context.path("oauth2-proxy.log"))
 }
 
-/// The documented behaviour of the same setup.
-async fn oauth2_proxy_contract() -> Result<Upstream> {
-    Upstream::serve(|request| async move {
-        let has = |name: &str, value: &str| request.headers().get(name).is_some_and(|own| own == value);
-        let response = Response::builder();
-        let response = match request.uri().path() {
-            "/oauth2/sign_in" => response.status(302).header("set-cookie", "_oauth2_proxy=ann; Path=/"),
-            "/ping" => response,
-            _ if has("cookie", "_oauth2_proxy=ann") => response.status(202).header("x-auth-request-user", "ann"),
-            _ if has("x-forwarded-uri", "/public") => response.status(202),
-            _ => response.status(403),
-        };
-        response.body(Full::from("/oauth2/sign_in")).expect("a valid response")
-    })
-    .await
-}
-
 #[tokio::test]
 async fn oauth2_proxy_protects_a_site() -> Result<()> {
     let context = Context::new();
-    let (_process, _contract, auth) = match find_program("oauth2-proxy") {
-        Some(program) => {
-            let address = free_address()?;
-            (Some(oauth2_proxy(&context, &program, address)?), None, address)
-        }
-        None => {
-            eprintln!("oauth2-proxy is not installed: testing with a server that follows its documented contract");
-            let contract = oauth2_proxy_contract().await?;
-            let address = contract.address;
-            (None, Some(contract), address)
-        }
-    };
+    let program = find_program("oauth2-proxy").context("oauth2-proxy is not installed: run misc/install.sh test")?;
+    let auth = free_address()?;
+    let _process = oauth2_proxy(&context, &program, auth)?;
     until("oauth2-proxy listens", async || send(auth, request(Method::GET, "localhost", "/ping", "")).await).await?;
     let (upstream, log, host) = (Upstream::echo().await?, context.path("access.log"), "shop.localhost");
     let node = Start::new(&context, "node").args(["--access-log", log.to_str().context("a path")?]).spawn().await?;

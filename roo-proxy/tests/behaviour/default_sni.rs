@@ -5,17 +5,29 @@ use std::sync::Arc;
 use roo_proxy::trust::{Roots, server_verifier};
 use roo_proxy::{Certificates, Config};
 use rustls::ClientConfig;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::bench::{Bench, SOON};
+use crate::bench::{Authority, Bench, SOON};
 use crate::client::status;
 use crate::upstream::Upstream;
 
 /// The status of a request for `host`, by a client that expects a certificate for `name`. `None` if the handshake fails.
 pub(crate) async fn ask(bench: &Bench, name: &'static str, sends_sni: bool, host: &str) -> Option<u16> {
+    ask_with(bench, name, sends_sni, host, None).await
+}
+
+/// As [`ask`], by a client that may have a certificate.
+async fn ask_with(
+    bench: &Bench,
+    name: &'static str,
+    sends_sni: bool,
+    host: &str,
+    certificate: Option<Arc<CertifiedKey>>,
+) -> Option<u16> {
     let ca = roo_proxy::parse::PemBundle::parse(bench.authority.pem()).unwrap();
     let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
@@ -24,6 +36,9 @@ pub(crate) async fn ask(bench: &Bench, name: &'static str, sends_sni: bool, host
         .with_custom_certificate_verifier(server_verifier(&ca.certificates, Roots::Listed).unwrap())
         .with_no_client_auth();
     config.enable_sni = sends_sni;
+    if let Some(certificate) = certificate {
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certificate));
+    }
     let asking = async {
         let socket = TcpStream::connect(bench.https).await.unwrap();
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name.try_into().unwrap(), socket).await.ok()?;
@@ -103,8 +118,14 @@ async fn the_client_authentication_of_the_default_name_applies() {
     let (bench, upstream) = (bench("admin.test"), Upstream::echo("a").await);
     let guarded = json!({"to": upstream.url(), "client_tls": {"ca": bench.authority.pem()}}).to_string();
     bench.routes(&[("admin.test:https", guarded)]);
-    assert_eq!(ask(&bench, "admin.test", false, "admin.test").await, None);
-    assert_eq!(upstream.connections(), 0);
+
+    // The clients differ only in their certificates, so the handshakes fail for no other reason.
+    let (_, known) = bench.authority.issue(&["ann.test"]);
+    let (_, foreign) = Authority::new().issue(&["ann.test"]);
+    for (certificate, expected) in [(None, None), (Some(foreign), None), (Some(known), Some(200))] {
+        assert_eq!(upstream.connections(), 0);
+        assert_eq!(ask_with(&bench, "admin.test", false, "admin.test", certificate).await, expected);
+    }
 }
 
 #[tokio::test]

@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use http::Response;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
-use crate::bench::{Authority, Bench, until};
+use crate::bench::{Authority, Bench, SOON, until};
 use crate::client::{Raw, field, full, get, raw, status};
 use crate::upstream::{Upstream, nobody, read_head};
 
@@ -202,26 +203,37 @@ async fn when_all_are_out_any_is_tried_and_then_it_is_503() {
 
 #[tokio::test]
 async fn one_request_finds_out_who_is_back() {
-    let (bench, authority) = (Bench::start(), Authority::new());
-    let ((back, open), (steady, always)) = (gated(&authority, "back").await, gated(&authority, "steady").await);
-    always.store(true, Ordering::SeqCst);
-    let to = [&back, &steady].map(|upstream| format!("https://{}", upstream.address));
-    route(
-        &bench,
-        &json!({ "to": to, "tls": { "insecure": true }, "ejection": { "backoff": "1ms", "backoff_max": "1ms" } }),
-    );
-    for _ in 0..6 {
-        assert_eq!(who(&bench).await, "steady");
-    }
-    open.store(true, Ordering::SeqCst);
-    let mut asked = Vec::new();
-    for _ in 0..1000 {
-        asked.push(who(&bench).await);
-        if asked.iter().any(|name| name == "back") {
-            return;
+    // It fails until its ejection. Then it holds each request until `may_respond` has a permit.
+    let (asked, may_respond) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)));
+    let shared = (asked.clone(), may_respond.clone());
+    let back = Upstream::serve(move |_| {
+        let (asked, may_respond) = shared.clone();
+        async move {
+            if asked.fetch_add(1, Ordering::SeqCst) < 2 {
+                return Response::builder().status(500).header("x-upstream", "failing").body(full("")).unwrap();
+            }
+            drop(may_respond.acquire().await);
+            Response::builder().header("x-upstream", "back").body(full("")).unwrap()
         }
-    }
-    panic!("it is never asked again");
+    })
+    .await;
+    let (bench, steady) = (Bench::start(), Upstream::echo("steady").await);
+    let ejection = json!({ "failures": 2, "backoff": "1ms", "backoff_max": "1ms" });
+    route(&bench, &json!({ "to": [back.url(), steady.url()], "ejection": ejection, "ignore_stalls": true }));
+
+    let probe = async { while who(&bench).await != "back" {} };
+    let others = async {
+        until("the probe has arrived", || asked.load(Ordering::SeqCst) == 3).await;
+        for _ in 0..6 {
+            assert_eq!(who(&bench).await, "steady", "the instance stays ejected while its probe is open");
+        }
+        may_respond.add_permits(1);
+    };
+    tokio::time::timeout(SOON, async { tokio::join!(probe, others) }).await.expect("a second request was held");
+
+    let mut names = [who(&bench).await, who(&bench).await];
+    names.sort();
+    assert_eq!(names, ["back", "steady"]);
 }
 
 #[tokio::test]
