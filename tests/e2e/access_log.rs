@@ -101,3 +101,37 @@ async fn a_node_without_a_log_says_so_and_survives_the_signal() -> Result<()> {
     ensure!(node.process.is_running());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_mask_shortens_the_addresses_in_both_formats_but_not_for_the_application() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::echo().await?);
+    for (format, settings) in [("json", r#"{"access-log-mask": [24, 48]}"#), ("clf", r#"{"access-log-mask": "24,48"}"#)]
+    {
+        let (file, config) = (context.path(&format!("{format}.access")), context.path(&format!("{format}.json")));
+        std::fs::write(&config, settings)?;
+        let start =
+            Start::new(&context, format).args(["--trusted-proxies", "127.0.0.1", "--access-log-format", format]);
+        let start = start.args(["--access-log", &file.to_string_lossy(), "--config", &config.to_string_lossy()]);
+        let node = start.spawn().await?;
+        node.ready().await?;
+        node.route("shop.localhost:http", &upstream.url()).await?;
+
+        for client in ["198.51.100.77", "2001:db8:1:2::77"] {
+            let mut forwarded = request(Method::GET, "shop.localhost", "/forwarded", "");
+            forwarded.headers_mut().insert("x-forwarded-for", client.parse()?);
+            let echo = send(node.http, forwarded).await?.text();
+            ensure!(echo.contains(client), "{echo}");
+        }
+        ask(&node, "shop.localhost", "/direct").await?;
+
+        for masked in ["198.51.100.0", "2001:db8:1::"] {
+            lines(&file, masked).await?;
+        }
+        for line in lines(&file, "/direct").await? {
+            // The address of the upstream is no visitor's.
+            let line = line.replace(&upstream.address.to_string(), "");
+            ensure!(["100.77", "::77", "127.0.0.1"].iter().all(|full| !line.contains(full)), "{line}");
+        }
+    }
+    Ok(())
+}

@@ -183,11 +183,12 @@ async fn spans_follow_the_conventions_and_link_client_and_upstream() -> Result<(
 }
 
 #[tokio::test]
-async fn an_http3_request_has_a_span_that_matches_its_access_log_line() -> Result<()> {
+async fn an_http3_request_has_a_masked_span_that_matches_its_access_log_line() -> Result<()> {
     let context = Context::new();
     let (collector, log, ca) =
         (Collector::start(&context, &[]).await?, context.path("access.log"), context.path("ca.pem"));
     let start = Start::new(&context, "node").https(free_address()?.port());
+    let start = start.args(["--access-log-mask", "24,48"]);
     let start = start.args(["--http3", "--otlp-endpoint", &collector.url(), "--access-log", &log.to_string_lossy()]);
     let (mut node, upstream) = serving(start).await?;
     node.route(&format!("{HOST}:https"), &upstream.url()).await?;
@@ -202,6 +203,7 @@ async fn an_http3_request_has_a_span_that_matches_its_access_log_line() -> Resul
     let span = collector.span("/header").await?;
     let attributes = json!({"network.protocol.version": "3", "roo.upstream.address": upstream.address.to_string()});
     assert_has(&span["attributes"], attributes);
+    assert_has(&span["attributes"], json!({"client.address": "127.0.0.0", "network.peer.address": "127.0.0.0"}));
     node.stop().await?;
     let log = std::fs::read_to_string(log)?;
     let line = serde_json::from_str(log.lines().find(|line| line.contains("/header")).context("no line")?)?;
