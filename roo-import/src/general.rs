@@ -115,6 +115,10 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
             any(&lacks_lifetime) || has("/files/headers"),
             "a file or a directory's redirect gets `Cache-Control: no-cache`, unless the site sets that header",
         ),
+        (
+            any(&|it| it["auth"].is_object()),
+            "a response behind a login gets `Cache-Control: private`; set `cdn_cache` if a cache in front may keep it",
+        ),
         (files || php, "a path with `..`, `\\` or `%2F` names no file or script, and gets the fallback or an error"),
         (files, "text files get `Vary: Accept-Encoding`, and `charset=utf-8` unless `files.types` has another"),
         (files && has_php || has("/files/root"), "a file with `.php` in its name is never sent, and gets 404"),

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
+use http::Method;
 use serde_json::json;
 use tokio::process::Command;
 
 use super::{TRUSTING, all_answer, logged, visit};
+use crate::support::api::{request, send};
 use crate::support::cli::{ok, text};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
@@ -60,6 +62,12 @@ async fn rules_are_closed_without_a_database_and_a_damaged_update_is_ignored() -
     }
     let explained = ok(node, &["route", "explain", "http://allow.test", "--client", "198.51.100.1"]).await?;
     ensure!(explained.contains("198.51.100.1 (FR) is not in [DE] and gets 403"), "{explained}");
+
+    // A country does not say who the visitor is, so a cache in front of Roo may keep the response.
+    let mut admitted = request(Method::GET, "allow.test", "/", "");
+    admitted.headers_mut().insert("x-forwarded-for", "192.0.2.7".parse()?);
+    let admitted = send(node.http, admitted).await?;
+    ensure!(admitted.status == 200 && admitted.header("cache-control").is_empty(), "{admitted:?}");
 
     // The metadata at its end is intact.
     let mut damaged = first;

@@ -160,12 +160,12 @@ async fn cdn_cache_needs_a_confirmation_and_explain_gives_the_reason() -> Result
     run(&node, &format!("route add http://app.test http://127.0.0.1:9 --allow-client {LAN}")).await?;
     let by_address = "is private if a proxy passes the visitor's address on: the rule has allow_clients";
     assert!(explain().await?.contains(by_address));
-    run(&node, &format!("route set http://app.test --basic-auth {ANN}")).await?;
+    run(&node, &format!("route set http://app.test auth.basic={ANN}")).await?;
     assert!(explain().await?.contains("is private: the request needs a login"));
 
-    let refused = cli::roo(Some(&node), &["route", "set", "http://app.test", "--cdn-cache"]).await?;
+    let refused = cli::roo(Some(&node), &["route", "set", "http://app.test", "cdn_cache=true"]).await?;
     assert!(!refused.status.success() && cli::text(&refused).contains("(cdn_cache)"), "{}", cli::text(&refused));
-    run(&node, "route set http://app.test --cdn-cache --yes").await?;
+    run(&node, "route set http://app.test cdn_cache=true --yes").await?;
     assert!(explain().await?.contains("is not private: the route has cdn_cache"));
 
     let policy = node.api.call(Method::PUT, "/roo/v1/policies/cdn", r#"{"cdn_cache": true}"#).await?;

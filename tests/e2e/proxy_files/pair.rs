@@ -125,6 +125,11 @@ impl Pair {
     /// The outcomes of the original and of Roo, without the headers that a warning for the site says may differ.
     pub async fn both(&self, request: &Request) -> Result<(Outcome, Outcome)> {
         let (mut theirs, mut ours) = tokio::try_join!(request.send(self.theirs), request.send(self.ours))?;
+        if self.warns(request, "`Cache-Control: private`") {
+            for outcome in [&mut theirs, &mut ours] {
+                outcome.headers = outcome.headers.iter().filter_map(|header| for_browsers(header)).collect();
+            }
+        }
         let is_added = |header: &String| header == "cache-control: no-cache" && !theirs.headers.contains(header);
         if (ours.handler() == "served from disk" || ours.status == 301)
             && self.warns(request, "`Cache-Control: no-cache`")
@@ -172,6 +177,13 @@ impl Pair {
         };
         self.report.lines().filter(is_kept).collect()
     }
+}
+
+/// A header without the directives that only concern shared caches. `None` if nothing is left.
+fn for_browsers(header: &str) -> Option<String> {
+    let Some(directives) = header.strip_prefix("cache-control: ") else { return Some(header.to_owned()) };
+    let kept: Vec<_> = directives.split(',').map(str::trim).filter(|it| !["private", "public"].contains(it)).collect();
+    (!kept.is_empty()).then(|| format!("cache-control: {}", kept.join(", ")))
 }
 
 /// It listens only on loopback.

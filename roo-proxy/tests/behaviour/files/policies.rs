@@ -75,7 +75,7 @@ async fn policies_apply_as_on_a_proxied_route() {
         let response = server.get("/b.txt", &headers).await;
         assert_eq!(outcome(&response), (200, "content"), "{base}");
         let edited = ["cache-control", "access-control-allow-origin"].map(|name| response.header(name));
-        assert_eq!(edited, [Some("max-age=60"), Some("https://app.test")]);
+        assert_eq!(edited, [Some("private, max-age=60"), Some("https://app.test")]);
         let expected = if base["respond"].is_null() { ("files", (404, "page")) } else { ("respond", (200, "content")) };
         assert_eq!(outcome(&server.get("/none", &headers).await), expected.1);
 

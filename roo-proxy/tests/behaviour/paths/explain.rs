@@ -37,7 +37,8 @@ async fn an_explanation_has_the_rule_the_misses_and_the_effects() {
     ];
     assert_eq!(rules, expected);
     let names: Vec<_> = explained.policies.iter().map(|policy| &*policy.policy).collect();
-    assert_eq!(names, ["allow_clients", "rate_limit", "auth.basic", "strip_prefix", "headers.request", "compress"]);
+    let guards = ["allow_clients", "rate_limit", "auth.basic"];
+    assert_eq!(names, [&guards[..], &["strip_prefix", "headers.request", "compress", "cdn_cache"]].concat());
     assert_eq!(explained.policies[0].effect, "192.0.2.1 is not in 10.0.0.0/8 and gets 403");
     assert!(explained.warnings[0].starts_with("shop.test:https/api/;beta is open"), "{:?}", explained.warnings);
     let text = serde_json::to_string(&explained).unwrap();
@@ -68,7 +69,7 @@ async fn policies_are_listed_in_the_order_in_which_they_run() {
     let limits = json!([{"rate": "1/s", "by": "header:x-key"}, {"rate": "2/s", "by": "route"}, "3/s"]);
     let bench = start(&[("shop.test:https", to(&web, json!({"rate_limit": limits, "auth": {"forward": web.url()}})))]);
     let explained = bench.control.explain_request(&request("/")).await;
-    let expected = ["for each client", "passes only if", "for each value of x-key", "for all clients"];
+    let expected = ["for each client", "passes only if", "for each value of x-key", "for all clients", "is private"];
     assert_eq!(explained.policies.len(), expected.len());
     for (policy, expected) in explained.policies.iter().zip(expected) {
         assert!(policy.effect.contains(expected), "{:?}", explained.policies);
@@ -83,7 +84,7 @@ async fn the_client_certificate_of_the_origin_is_listed_for_its_paths() {
     let bench = start(&[("shop.test:https", root), ("shop.test:https/api", to(&web, json!({"compress": true})))]);
     let explained = bench.control.explain_request(&request("/api")).await;
     let names: Vec<_> = explained.policies.iter().map(|policy| &*policy.policy).collect();
-    assert_eq!(names, ["client_tls", "compress"]);
+    assert_eq!(names, ["client_tls", "compress", "cdn_cache"]);
 }
 
 #[tokio::test]

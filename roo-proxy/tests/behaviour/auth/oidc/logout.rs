@@ -43,9 +43,9 @@ async fn a_header_edit_makes_neither_the_login_nor_the_logout_cacheable() {
     let callback = browser.open(&site.bench, &site.callback(&redirect, &json!({}))).await;
     let page = browser.open(&site.bench, "/").await;
     let logout = browser.open(&site.bench, LOGOUT).await;
-    assert_eq!((page.status, page.header("cache-control")), (200, "max-age=60"));
+    assert_eq!((page.status, page.header("cache-control")), (200, "private, max-age=60"));
     for (seen, status) in [(redirect, 302), (callback, 302), (logout, 200)] {
-        assert_eq!((seen.status, seen.header("cache-control")), (status, "no-store"));
+        assert_eq!((seen.status, seen.header("cache-control")), (status, "private, no-store"));
     }
 }
 

@@ -103,6 +103,7 @@ async fn explain_says_that_roo_answers_its_own_paths() {
         (request.method, request.path) = (method.into(), format!("/.roo/oidc/{name}"));
         let (explained, reply) = site.bench.control.explain_with_reply(&request).await;
         assert_eq!((reply.unwrap().status, explained.upstream_path), (status, None));
-        assert!(explained.policies.iter().all(|policy| policy.effect.starts_with("Roo answers")), "{name}");
+        let mut of_request = explained.policies.iter().filter(|policy| policy.policy != "cdn_cache");
+        assert!(of_request.all(|policy| policy.effect.starts_with("Roo answers")), "{name}");
     }
 }
