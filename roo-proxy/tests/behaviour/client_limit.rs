@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use roo_proxy::Config;
+use roo_proxy::{Config, RouteTable};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -107,11 +107,19 @@ async fn the_addresses_of_one_ipv6_subscriber_are_one_client() {
 #[tokio::test]
 async fn a_request_counts_until_its_client_leaves_also_after_an_edit_of_the_route() {
     for path in ["/hold", "/half", "/socket"] {
-        let site = Site::start(json!({ "max_in_flight_per_client": 1 })).await;
+        let site = Site::start(json!({})).await;
+        // A node edits its table, and does not build a new table.
+        let mut table = RouteTable::new([]);
+        let mut edit = |compress: bool| {
+            let route = json!({ "to": site.upstream.url(), "max_in_flight_per_client": 1, "compress": compress });
+            table.set_document(&"shop.test:http".parse().unwrap(), route.to_string().parse().unwrap());
+            site.bench.control.set_routes(table.clone());
+        };
+        edit(false);
         let held = site.hold(ANN, path).await;
         assert_eq!(status(&site.get(ANN, "/").await), 429, "{path}");
 
-        site.route(json!({ "max_in_flight_per_client": 1, "compress": true }));
+        edit(true);
         assert_eq!(status(&site.get(ANN, "/").await), 429, "{path}");
 
         socket2::SockRef::from(&held).set_linger(Some(std::time::Duration::ZERO)).unwrap();
