@@ -17,16 +17,17 @@ use crate::route::files::{FileSource, Sites};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Control {
-    /// Why this node cannot open the directory of a route's `file:` or `files.root`, and the fix.
+    /// Why this node cannot open a directory of a route's `file:`, `files.root` or `accel_redirect`, and the fix.
     pub async fn directory_fault(&self, route: &RouteDocument) -> Option<(String, String)> {
-        self.check_directories(vec![((), directory_of(route)?)]).await.pop().map(|((), cause, fix)| (cause, fix))
+        let all = route.directories().map(|path| ((), path)).collect();
+        self.check_directories(all).await.pop().map(|((), cause, fix)| (cause, fix))
     }
 
     /// The rules that have a [`Control::directory_fault`], each with the cause and the fix.
     pub async fn directory_faults(&self) -> Vec<(Arc<str>, String, String)> {
         let routes = Arc::clone(&self.0.routes.load());
-        let all =
-            routes.entries().filter_map(|entry| Some((entry.origin.clone(), directory_of(&entry.route)?))).collect();
+        let all = routes.entries().flat_map(|entry| entry.route.directories().map(|path| (entry.origin.clone(), path)));
+        let all = all.collect();
         self.check_directories(all).await
     }
 
@@ -73,8 +74,4 @@ impl Control {
             Location::Directory(path) => self.0.file_roots.load().iter().any(|root| path.starts_with(root)),
         }
     }
-}
-
-fn directory_of(route: &RouteDocument) -> Option<PathBuf> {
-    route.directory().map(Path::to_owned)
 }

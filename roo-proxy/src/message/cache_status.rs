@@ -49,6 +49,7 @@ statuses! {
     Stream = "bypass", "stream", "fwd=miss; detail=stream";
     TooLarge = "bypass", "too-large", "fwd=miss; detail=too-large";
     Standby = "bypass", "standby", "fwd=miss; detail=standby";
+    AccelRedirect = "bypass", "accel-redirect", "fwd=miss; detail=accel-redirect";
     Full = "bypass", "cache-full", "fwd=miss; detail=cache-full";
 }
 

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderName, Response};
@@ -40,6 +41,8 @@ pub(super) struct RequestContext<'a> {
     pub(super) state: Vec<Rc<dyn Any>>,
     /// Not in `state`, because the cache's fetch keeps that after the client has left.
     pub(super) client_permit: Option<ClientPermit>,
+    /// Set by `accel_redirect`.
+    pub(super) accel_directories: Option<Arc<super::policies::Directories>>,
     /// Set by a policy at the end of a wait: the request leaves this route and starts again with this result of routing.
     pub(super) rerouted: Option<Result<RouteAction, Failure>>,
     /// Set by a policy that replies with a large body. The [`LocalReply`] then has an empty one.
@@ -125,6 +128,11 @@ impl RequestContext<'_> {
     /// Keeps a value or a guard until the response has ended.
     pub(super) fn keep(&mut self, value: impl Any) {
         self.state.push(Rc::new(value));
+    }
+
+    /// Drops the values of this type that policies kept.
+    pub(super) fn release<T: Any>(&mut self) {
+        self.state.retain(|value| value.downcast_ref::<T>().is_none());
     }
 
     /// The value of this type that a policy kept last.

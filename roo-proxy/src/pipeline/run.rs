@@ -1,6 +1,7 @@
 //! Runs the policies of a route for one request.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use http::header::DATE;
@@ -12,7 +13,7 @@ use super::body::{BodyTransform, TransformedBody};
 use super::context::{LocalReply, RequestContext};
 use super::policies::cache;
 use super::policies::wake::Wake;
-use super::policies::{self, Decision, Policy, Replacement};
+use super::policies::{self, Decision, Download, Policy, Replacement};
 use super::response::ResponseHead;
 use super::routing::RouteAction;
 use crate::codec::{self, Fields, Framing, Kind, Request};
@@ -25,6 +26,7 @@ use crate::message::header_edits::{HeaderEdits, is_reserved};
 use crate::message::request_id::{self, RequestId};
 use crate::router::Entry;
 use crate::router::target::Target;
+use crate::upstream::instance::Instance;
 use crate::worker::cache::Head;
 use crate::worker::client::Client;
 use crate::worker::login::Login;
@@ -44,6 +46,8 @@ pub(crate) struct PolicyRun<'a> {
 enum Interception {
     Reply(LocalReply),
     Replacement(Replacement),
+    /// With the instance that has named the file.
+    Download(Box<Download>, Option<Arc<Instance>>),
 }
 
 impl<'a> PolicyRun<'a> {
@@ -79,6 +83,7 @@ impl<'a> PolicyRun<'a> {
                 edits: RequestEdits::default(),
                 state: Vec::new(),
                 client_permit: None,
+                accel_directories: None,
                 rerouted: None,
                 streamed_body: None,
                 cache: None,
@@ -218,8 +223,12 @@ impl<'a> PolicyRun<'a> {
         if let Some(state) = &self.context.cache {
             cache::on_upstream_response(state, response, record);
         }
-        let instance = answered.connection.in_flight.as_ref().map(|in_flight| &*in_flight.0);
-        let head = ResponseHead::new(response.status, &response.fields, instance);
+        let instance = answered.connection.in_flight.as_ref().map(|in_flight| &in_flight.0);
+        let head = ResponseHead::new(response.status, &response.fields, instance.map(|instance| &**instance));
+        if let Some(download) = Download::of(&self.context, &head) {
+            self.interception = Some(Interception::Download(Box::new(download), instance.cloned()));
+            return None;
+        }
         if let Some(replacement) = self.replacement(&head) {
             self.interception = Some(Interception::Replacement(replacement));
             return None;
@@ -257,22 +266,38 @@ impl<'a> PolicyRun<'a> {
             }
             SendError::Intercepted => self.interception.take()?,
         };
-        let replacement = match interception {
-            Interception::Replacement(replacement) => replacement,
+
+        let (reply, cached, instance) = match interception {
+            Interception::Replacement(replacement) => return self.replace(replacement, client).await,
             Interception::Reply(mut reply) => {
                 let cached = cache::on_local_reply(&mut self.context, &mut reply, record);
-                let LocalReply { response, reason } = reply;
-                record.error = reason;
-                let (status, instance) =
-                    (response.status().as_u16(), cached.as_ref().and_then(|it| it.instance.as_deref()));
-                let replacement = self.replacement(&ResponseHead::new(status, &fields_of(&response), instance));
-                let Some(replacement) = replacement else { return self.edit_local(*response, cached.as_deref()) };
-                replacement
+                (reply, cached, None)
+            }
+            Interception::Download(download, instance) => {
+                policies::release_upstream(&mut self.context);
+                let _waiting = self.context.client.activity.wait();
+                let reply = attended(client, Box::pin(download.serve(&mut self.context))).await.ok()?;
+                // The file is the application's response, but an error is Roo's own.
+                let instance = instance.filter(|_| reply.reason.is_none());
+                (reply, None, instance)
             }
         };
+
+        let LocalReply { response, reason } = reply;
+        record.error = reason;
+        let instance = instance.as_deref().or_else(|| cached.as_ref()?.instance.as_deref());
+        let status = response.status().as_u16();
+        let replacement = self.replacement(&ResponseHead::new(status, &fields_of(&response), instance));
+        match replacement {
+            Some(replacement) => self.replace(replacement, client).await,
+            None => self.edit_local(*response, instance, cached.as_deref()),
+        }
+    }
+
+    async fn replace<D: Downstream>(&mut self, replacement: Replacement, client: &mut D) -> Option<Response<Bytes>> {
         self.context.streamed_body = None;
         let _waiting = self.context.client.activity.wait();
-        self.edit_local(attended(client, replacement).await.ok()?, None)
+        self.edit_local(attended(client, replacement).await.ok()?, None, None)
     }
 
     /// As [`PolicyRun::take_streamed_body`], but leaves the body there.
@@ -300,11 +325,16 @@ impl<'a> PolicyRun<'a> {
     }
 
     /// `None` if the transform fails; the request is then aborted. `cached` is the response that it is made from.
-    fn edit_local(&mut self, mut response: Response<Bytes>, cached: Option<&Head>) -> Option<Response<Bytes>> {
+    fn edit_local(
+        &mut self,
+        mut response: Response<Bytes>,
+        instance: Option<&Instance>,
+        cached: Option<&Head>,
+    ) -> Option<Response<Bytes>> {
         let status = response.status().as_u16();
         let (edits, mut transform) = {
             let fields = fields_of(&response);
-            let mut head = ResponseHead::new(status, &fields, cached.and_then(|it| it.instance.as_deref()));
+            let mut head = ResponseHead::new(status, &fields, instance);
             let streamed = self.context.streamed_body.as_ref();
             head.local_body_bytes = streamed.map_or(Some(response.body().len() as u64), |body| body.length);
             self.edits(head)

@@ -1,5 +1,6 @@
 //! The route snapshot: from host, port and scheme to the rules of an origin, and from the request to one of them.
 
+mod accel_directories;
 pub(crate) mod admitted_by;
 mod aliases;
 mod catch_all;
@@ -40,6 +41,7 @@ use crate::route::host::{HostName, HostPattern};
 use crate::route::key::RuleKey;
 use crate::route::origin::{Origin, Scheme};
 use crate::route::{Access, Route, RouteDocument};
+use accel_directories::AccelDirectories;
 pub use catch_all::CATCH_ALL_CERTIFICATE;
 pub(crate) use catch_all::catch_all_certificate;
 pub(crate) use entry::Entry;
@@ -59,6 +61,7 @@ pub struct RouteTable {
     asking: Shared<HostPattern, Arc<Entry>>,
     /// The hosts with a rule that restricts access or asks for client certificates.
     protected_hosts: Shared<HostPattern, ()>,
+    accel_directories: AccelDirectories,
     policies: NamedPolicies,
     streams: streams::Streams,
     len: usize,
@@ -94,6 +97,7 @@ impl RouteTable {
             aliases: shared(),
             asking: shared(),
             protected_hosts: shared(),
+            accel_directories: AccelDirectories::default(),
             policies: NamedPolicies::new(),
             streams: streams::Streams::default(),
             len: 0,
@@ -187,6 +191,13 @@ impl RouteTable {
     }
 
     fn replace(&mut self, origin: &Origin, rules: Option<Rules>) {
+        if let Some(before) = self.rules_of(origin).cloned() {
+            self.accel_directories.remove(&before);
+        }
+        if let Some(after) = &rules {
+            self.accel_directories.add(after);
+        }
+
         let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
         routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
         routes.share_identity_headers();
@@ -248,6 +259,10 @@ impl RouteTable {
     /// The ports that origins name.
     pub(crate) fn ports(&self) -> &Arc<NamedPorts> {
         &self.ports
+    }
+
+    pub(crate) fn accel_directories(&self) -> &AccelDirectories {
+        &self.accel_directories
     }
 
     /// How many rules there are.

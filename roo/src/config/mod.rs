@@ -379,20 +379,25 @@ fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) 
 fn is_raft_local(reader: &mut Reader<'_>, data_dir: &Path, has_secret: bool) -> bool {
     reader.value("raft-needs-peers", boolean)
         && !has_secret
-        && !has_cluster_setting(reader)
+        && !names_addresses(reader)
+        && !is_set(reader, "raft")
         && roo_kv::other_members(data_dir).is_none()
 }
 
-fn has_cluster_setting(reader: &Reader<'_>) -> bool {
-    let cluster_settings = ["peers", "dns", "service", "advertise", "raft"];
-    cluster_settings.iter().any(|name| !matches!(reader.sources.find(name), Ok(None)))
+/// Whether a setting says at which addresses the nodes reach each other. `--raft` does not, as it may be only a port.
+fn names_addresses(reader: &Reader<'_>) -> bool {
+    ["peers", "dns", "service", "advertise"].iter().any(|name| is_set(reader, name))
+}
+
+fn is_set(reader: &Reader<'_>, name: &str) -> bool {
+    !matches!(reader.sources.find(name), Ok(None))
 }
 
 /// Whether the other nodes will connect over IPv6: `--advertise` is such an address, or all of `--peers` are.
 /// For a member that has lost its settings, the stored addresses take the place of `--peers`.
 fn is_ipv6_cluster(reader: &mut Reader<'_>, data_dir: &Path) -> bool {
     let is_ipv6 = |word: &str| address::peer(word, RAFT_PORT).is_ok_and(|peer| peer.starts_with('['));
-    if !has_cluster_setting(reader) {
+    if !names_addresses(reader) {
         let stored = roo_kv::other_members(data_dir).unwrap_or_default();
         return !stored.is_empty() && stored.iter().all(|address| is_ipv6(address));
     }

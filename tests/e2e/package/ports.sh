@@ -96,3 +96,10 @@ sed -i '/^ROO_PEERS=/d' node2/etc/default/roo
 start node2
 [ "$(open_ports node2)" = "80 443 6300" ]
 eventually cli node2 kv put greeting back
+
+echo "also if ROO_RAFT names only its port"
+kill "$!"
+wait "$!"
+echo ROO_RAFT=6300 >>node2/etc/default/roo
+start node2
+eventually cli node2 kv put greeting port

@@ -2,6 +2,7 @@
 
 mod caddy;
 mod difference;
+mod downloads;
 mod generate;
 mod nginx_sites;
 mod pair;

@@ -68,7 +68,7 @@ async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Resul
             until(line, async || {
                 let text = cli::text(&cli::roo(Some(&node), &line.split(' ').collect::<Vec<_>>()).await?);
                 ensure!(text.contains(cause), "{to}: {text}");
-                let state = if to.starts_with("http:") { "forwards all requests" } else { "is down" };
+                let state = if to.starts_with("http:") { "cannot read its files" } else { "is down" };
                 ensure!(line != "doctor" || text.contains(&format!("docs.test:http {state}")), "{to}: {text}");
                 Ok(())
             })

@@ -1,5 +1,6 @@
 //! `roo site`, `file:` and `respond` on the real binary.
 
+mod accel_redirect;
 mod archive;
 mod directory;
 mod private;

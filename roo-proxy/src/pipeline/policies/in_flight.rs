@@ -44,7 +44,7 @@ struct Limit {
 }
 
 /// Counts a request until its response or tunnel has ended.
-struct Permit(Arc<Limit>);
+pub(super) struct Permit(Arc<Limit>);
 
 impl InFlight {
     fn try_acquire(&self) -> Option<Permit> {

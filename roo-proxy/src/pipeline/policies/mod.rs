@@ -33,11 +33,13 @@ use futures_util::future::LocalBoxFuture;
 use http::Response;
 
 pub(crate) use self::auth::oidc::endpoint_rule;
+pub(super) use self::files::accel_redirect::{Directories, Download};
 pub(crate) use self::files::explain_lookup;
 use super::context::{LocalReply, RequestContext};
 use super::explain::Explainer;
 use super::response::ResponseHead;
 use crate::config::Config;
+use crate::forward::wake::UsageGuard;
 use crate::router::Entry;
 use crate::router::metrics::WaitReason;
 
@@ -73,6 +75,7 @@ const POLICIES: &[Compile] = &[
     rewrite::compile,
     headers::compile,
     affinity::compile,
+    files::accel_redirect::compile,
     error_pages::compile,
     compress::compile,
     // In place of the upstream.
@@ -125,6 +128,13 @@ pub(super) enum Decision<'a> {
 pub(super) type Replacement = LocalBoxFuture<'static, Response<Bytes>>;
 
 pub(super) type Chain = Vec<Box<dyn Policy>>;
+
+/// Stops counting a request towards `max_in_flight` and the use of a scaled service, although its response goes on.
+pub(super) fn release_upstream(context: &mut RequestContext<'_>) {
+    context.release::<in_flight::Permit>();
+    context.release::<UsageGuard>();
+    context.release::<Option<UsageGuard>>();
+}
 
 /// The policies of a route, or `None` if it has none.
 #[inline(always)]

@@ -1,12 +1,27 @@
 //! The field `accel_redirect`: path prefixes, each with the directory of the files that an application may name below it.
 
 use std::collections::HashSet;
+use std::path::{Path, PathBuf};
 
+use http::HeaderName;
+
+use crate::fields::keys;
 use crate::parse::shortened;
+use crate::route::RouteDocument;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 
+pub(crate) const X_ACCEL_REDIRECT: HeaderName = HeaderName::from_static("x-accel-redirect");
+
 const PREFIX_BYTES_MAX: usize = 1024;
+
+impl RouteDocument {
+    /// All directories that it reads: those of `accel_redirect`, and then that of `file:` or `files.root`.
+    pub fn directories(&self) -> impl Iterator<Item = PathBuf> {
+        let internal = self.get(keys::ACCEL_REDIRECT).into_iter().map(|(_, directory)| directory.into());
+        internal.chain(self.directory().map(Path::to_owned))
+    }
+}
 
 /// The segments of a decoded path. Applications join paths carelessly, so `/a//b/./c` has the same segments as `/a/b/c`.
 pub(crate) fn segments(path: &str) -> impl Iterator<Item = &str> {

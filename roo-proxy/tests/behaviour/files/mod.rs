@@ -1,5 +1,6 @@
 //! Static files from a site and from a directory, and fixed responses, over all three protocols.
 
+mod accel_redirect;
 mod cached;
 mod documents;
 mod paths;

@@ -208,3 +208,19 @@ async fn the_cache_keeps_a_scripts_page_for_anonymous_clients() {
     assert_ne!(body(&php.send("GET /other", "").await).trim(), body(&page).trim());
     assert_ne!(body(&php.send("GET /post", "Cookie: id=1\r\n").await).trim(), body(&page).trim());
 }
+
+#[tokio::test]
+async fn a_script_names_a_download_whose_directory_neither_serves_files_nor_runs_scripts() {
+    let php = Php::start(&["private/upload.php"]);
+    php.write("private/a.txt", "invoice");
+    php.write("get.php", "<?php header('X-Accel-Redirect: /protected/' . $_GET['name']); echo 'ignored';");
+    php.route(json!({ "accel_redirect": { "/protected/": php.root.path().join("private") } }));
+
+    php.expect(&[
+        ("GET /get.php?name=a.txt", "200 invoice"),
+        ("GET /get.php?name=b.txt", "404 file-not-found"),
+        ("GET /private/a.txt", "404 file-not-found"),
+        ("GET /private/upload.php", "404 file-not-found"),
+    ])
+    .await;
+}

@@ -207,9 +207,12 @@ impl FetchTask {
                 }
 
                 enter(context, Phase::Pass, reason);
+                // Roo cuts the range from a file that the application has named, and a download link may work only once.
+                let lacks_range = matches!(status, 200 | 400..500)
+                    && reason != CacheStatus::AccelRedirect
+                    && reply::Conditions::of(context).has_range();
                 // A signature may cover the method or the range.
-                let is_other = context.request.is_head()
-                    || matches!(status, 200 | 400..500) && reply::Conditions::of(context).has_range();
+                let is_other = context.request.is_head() || lacks_range;
                 if is_other { Fetched::Nothing } else { Fetched::Response(answered) }
             }
         }

@@ -19,6 +19,7 @@ use crate::message::cache_status::CacheStatus;
 use crate::message::failure::Failure;
 use crate::message::streaming;
 use crate::pipeline::context::{LocalReply, RequestContext};
+use crate::route::files::accel_redirect::X_ACCEL_REDIRECT;
 use crate::upstream::connection::UpstreamStream;
 use crate::worker::cache::{Buffer, Cache, Fetch, Freshness, Head, HitForMiss, Labels, Resource, Stage, Stored};
 
@@ -110,6 +111,10 @@ impl Miss {
         };
         drop(response);
 
+        if self.settings.has_accel_redirect && headers.contains_key(X_ACCEL_REDIRECT) {
+            self.refuse(&worker.shared.cache, status, CacheStatus::AccelRedirect);
+            return Ok(Outcome::Unshared(CacheStatus::AccelRedirect, status, Box::new(answered)));
+        }
         if let Some(stale) = self.revalidated().filter(|_| status == 304).cloned() {
             let outcome = self.revalidate(sent, stale, headers, &answered);
             answered.discard(worker, framing, reusable);

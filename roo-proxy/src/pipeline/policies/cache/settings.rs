@@ -18,7 +18,7 @@ use crate::worker::cache::Head;
 #[rustfmt::skip]
 const SHAPING: &[&str] = &[
     "match", "strip_prefix", "rewrite", "headers.request", "files.root", "files.index", "files.try", "files.lookup",
-    "fastcgi", "send_proxy", "tls.server_name", "tls.client_certificate",
+    "fastcgi", "send_proxy", "tls.server_name", "tls.client_certificate", "accel_redirect",
 ];
 
 pub(super) struct Settings {
@@ -31,6 +31,7 @@ pub(super) struct Settings {
     /// Request headers by which the route itself makes requests differ.
     pub(super) keyed_headers: Vec<HeaderName>,
     pub(super) has_login: bool,
+    pub(super) has_accel_redirect: bool,
     /// The headers about caching that the route gives all responses, and those that lack them.
     edited: HeaderMap,
     defaults: HeaderMap,
@@ -73,6 +74,7 @@ impl Settings {
             ignored_parameters: route.get(keys::CACHE_IGNORE_QUERY),
             sticky_cookie: entry.sticky_cookie(),
             keyed_headers: keyed_headers(route),
+            has_accel_redirect: route.has(keys::ACCEL_REDIRECT),
             has_login: has_auth || route.has(keys::OIDC) || !route.auth_services().is_empty(),
             edited,
             defaults,

@@ -39,7 +39,7 @@ pub(super) fn evaluate(context: &RequestContext<'_>, file: &Representation) -> O
         return Outcome::NotModified;
     }
     let is_current = |value: &[u8]| value == own || modified.is_some() && date(value) == modified;
-    let range = context.header(&RANGE).next().filter(|_| context.request.method == "GET" && file.length > 0);
+    let range = context.header(&RANGE).next().filter(|_| !context.request.is_head() && file.length > 0);
     let range = range.filter(|_| context.header(&IF_RANGE).all(is_current));
     range.and_then(|range| select(range, file.length)).unwrap_or(Outcome::Whole)
 }

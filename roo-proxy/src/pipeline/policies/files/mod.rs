@@ -1,6 +1,7 @@
 //! Serves static files from a published site or a directory, and chooses the script of a FastCGI route.
 //! It runs last, in place of the upstream or before it.
 
+pub(super) mod accel_redirect;
 mod aliases;
 mod body;
 pub(super) mod conditions;

@@ -152,7 +152,7 @@ fn with_request_fix(facts: &Facts, state: RouteState, cause: String, failure: Re
 
 fn missing_files_root(facts: &Facts) -> Option<Verdict> {
     let problem = facts.seen.files_root.as_ref()?;
-    let predicate = format!("forwards all requests, since {}", problem.cause);
+    let predicate = format!("cannot read its files, since {}", problem.cause);
     Some(Verdict::new(RouteState::Degraded, &predicate, &problem.fix).reported_by(Check::Route))
 }
 

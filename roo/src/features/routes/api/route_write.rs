@@ -168,7 +168,7 @@ pub(crate) async fn files_warning(control: &Control, rule: &RuleKey, route: Opti
     let route = route?;
     let Some(files) = route.files().filter(|files| !control.has_files(files)) else {
         let (cause, fix) = control.directory_fault(route).await?;
-        return Some(format!("route {rule} has no files on this node, since {cause}; {fix}"));
+        return Some(format!("route {rule} cannot read its files on this node, since {cause}; {fix}"));
     };
     let why = match files.site() {
         Some(name) => format!("until the site is published: `roo site publish {name} DIR`"),

@@ -70,11 +70,24 @@ struct Directory {
     /// Whether `path` was seen to have a link, so that one system call cannot open a file below it. Every lookup notices one.
     has_link: AtomicBool,
     follows_links: bool,
+    /// Whether it is a directory of `accel_redirect`.
+    is_internal: bool,
     route: Arc<str>,
     link_warnings: LogThrottle,
 }
 
 impl Directory {
+    fn new(path: &Path, entry: &Entry) -> Directory {
+        Directory {
+            path: path.join("").display().to_string(),
+            has_link: AtomicBool::new(false),
+            follows_links: false,
+            is_internal: false,
+            route: entry.origin.clone(),
+            link_warnings: LogThrottle::default(),
+        }
+    }
+
     /// It fails with `EXDEV` for a link that is not followed.
     fn open(
         &self,
@@ -100,6 +113,9 @@ impl Directory {
         if self.link_warnings.allows() {
             let fix = match self.follows_links {
                 _ if !has_openat2() => OPENAT2_FIX,
+                _ if self.is_internal => {
+                    "use a relative link within the directory, or add a prefix for the link's target"
+                }
                 true => {
                     "files.follow_links needs a target in --file-roots that has no hidden name, and is PHP only for a script"
                 }
@@ -115,14 +131,18 @@ struct WouldBlock;
 
 impl Disk {
     pub(super) fn new(directory: &Path, entry: &Entry) -> Disk {
-        let directory = Directory {
-            path: directory.join("").display().to_string(),
-            has_link: AtomicBool::new(false),
-            follows_links: entry.route.get(keys::FILES_FOLLOW_LINKS),
-            route: entry.origin.clone(),
-            link_warnings: LogThrottle::default(),
-        };
-        Disk { directory: Arc::new(directory) }
+        let follows_links = entry.route.get(keys::FILES_FOLLOW_LINKS);
+        Disk { directory: Arc::new(Directory { follows_links, ..Directory::new(directory, entry) }) }
+    }
+
+    /// No link leads out of it, whatever `files.follow_links` says.
+    pub(super) fn for_accel_redirect(directory: &Path, entry: &Entry) -> Disk {
+        Disk { directory: Arc::new(Directory { is_internal: true, ..Directory::new(directory, entry) }) }
+    }
+
+    /// The directories of `accel_redirect` have no URL. So a route that serves `/srv/app` does not see `/srv/app/private`.
+    fn hides(&self, shared: &Shared, location: &str) -> bool {
+        !self.directory.is_internal && shared.routes.load().accel_directories().contain(location, &self.directory.path)
     }
 
     /// The directory's path without links, if that may be another one. The request must have looked a path up before.
@@ -138,6 +158,9 @@ impl Disk {
     /// It needs no permission to read the file. For the empty path, it always fails if the directory is missing.
     pub(super) async fn kind(&self, shared: &Shared, path: &str) -> Result<Kind, DiskError> {
         let location = [&self.directory.path, path].concat();
+        if self.hides(shared, &location) {
+            return Ok(Kind::Missing);
+        }
         let opened = self.open_cached(shared, &location, path.ends_with(SCRIPT_SUFFIX), OFlags::PATH);
         match opened.map(|found| found.map(|(_, status)| status.kind)) {
             Ok(Some(kind)) => Ok(kind),
@@ -158,6 +181,9 @@ impl Disk {
     /// Finds only a regular file that may be served.
     pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<FileLookup, DiskError> {
         let location = [&self.directory.path, path].concat();
+        if self.hides(shared, &location) {
+            return Ok(FileLookup::NoSuchPath);
+        }
         if let Ok(found) = self.cached_file(shared, &location) {
             return Ok(found);
         }
@@ -173,7 +199,9 @@ impl Disk {
 
     /// The names and sizes of a directory's entries, as [`Lookup::list`] gives them.
     pub(super) async fn list(&self, shared: &Shared, path: &str) -> Result<Vec<(String, u64)>, DiskError> {
-        self.on_thread(shared, path, Lookup::list).await
+        let mut entries = self.on_thread(shared, path, Lookup::list).await?;
+        entries.retain(|(name, _)| !self.hides(shared, &[&self.directory.path, path, name].concat()));
+        Ok(entries)
     }
 
     fn cached_file(&self, shared: &Shared, location: &str) -> Result<FileLookup, WouldBlock> {
