@@ -1,6 +1,10 @@
 //! Files below a directory. The worker tries system calls that fail instead of blocking, and otherwise waits for a thread.
 //!
 //! Every request resolves its path again, so a replaced file or directory is served at once.
+//!
+//! The worker resolves a path with `RESOLVE_CACHED`, and reads with `RWF_NOWAIT`. The thread also checks each file that the
+//! worker has not seen with the same inode and change time. Without `openat2`, the thread opens one name at a time, and
+//! follows no link (`route::files::walk`).
 
 mod cache;
 mod lookup;
