@@ -59,7 +59,7 @@ impl<'a> PolicyRun<'a> {
         (entry, target): (&'a Entry, &'a Target),
         id: &'a RequestId,
     ) -> Option<Box<PolicyRun<'a>>> {
-        if client.is_first_from_relay {
+        if client.is_from_relay {
             client.worker.shared.admission.relays.record_visitor();
         }
 

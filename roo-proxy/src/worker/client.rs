@@ -30,7 +30,7 @@ pub(crate) struct Client {
     /// Each response that is read ahead holds a clone.
     pub(crate) read_aheads: std::cell::OnceCell<Rc<()>>,
     /// Whether it comes from a watched relay.
-    pub(crate) is_first_from_relay: bool,
+    pub(crate) is_from_relay: bool,
     open: ConnectionPermit,
 }
 
@@ -43,8 +43,8 @@ impl Client {
         tls: Option<ClientTls>,
     ) -> Rc<Client> {
         let (recent, asked, read_aheads) = Default::default();
-        let is_first_from_relay = !peer.trusted && worker.shared.admission.relays.contains(peer.ends.source.ip());
-        Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, is_first_from_relay, open })
+        let is_from_relay = !peer.trusted && worker.shared.admission.relays.contains(peer.ends.source.ip());
+        Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, is_from_relay, open })
     }
 
     /// Whether it is connected to the dispatch listener.
