@@ -214,7 +214,7 @@ pub async fn own_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Option<P
 pub async fn proxied_ipv6_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Vec<u16>, KinError> {
     let own = own_ports(host, tls).await?;
     let relays = own.iter().flat_map(Publication::relays);
-    Ok(relays.filter(|relay| !relay.is_mesh()).flat_map(Relay::tcp_ports).collect())
+    Ok(relays.filter(|relay| relay.kind() == crate::RelayKind::Ipv6).flat_map(Relay::tcp_ports).collect())
 }
 
 pub(crate) async fn within<T>(asking: impl Future<Output = Result<T, KinError>>) -> Result<T, KinError> {

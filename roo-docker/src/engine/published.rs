@@ -1,12 +1,18 @@
 //! The ports that reach this container from outside, and those on which Docker hides the clients' addresses.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use ipnet::IpNet;
 use serde_json::Value;
 
 use super::{Engine, EngineError, SERVICE_NAME};
 use crate::subnets;
+
+/// Leaves time for the other calls of [`crate::own_ports`].
+const INFO_TIMEOUT: Duration = Duration::from_secs(2);
+/// Depending on its release and its operating system, Docker Desktop connects from here or from the container's gateway.
+const DESKTOP_HOST: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 65, 1));
 
 /// The ports that the container or the Swarm service of this process publishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,9 +27,23 @@ pub struct Publication {
 /// A part of Docker that forwards connections from a private address of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relay {
-    is_mesh: bool,
+    kind: RelayKind,
     source: IpNet,
     targets: Vec<String>,
+}
+
+/// The part of Docker that a [`Relay`] is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RelayKind {
+    /// Swarm's routing mesh, which hides all clients.
+    Mesh,
+    /// `docker-proxy`, which hides IPv6 clients if the container has no IPv6.
+    Ipv6,
+    /// The port forwarding of rootless Docker. The default one hides all clients.
+    Rootless,
+    /// Docker Desktop's virtual machine, which hides all clients.
+    Desktop,
 }
 
 impl Publication {
@@ -65,10 +85,16 @@ impl Publication {
 }
 
 impl Relay {
-    /// Whether it is Swarm's routing mesh, which hides all clients. Otherwise it is `docker-proxy`, which hides IPv6 clients.
+    /// Whether it is Swarm's routing mesh, which hides all clients.
     #[must_use]
     pub fn is_mesh(&self) -> bool {
-        self.is_mesh
+        self.kind == RelayKind::Mesh
+    }
+
+    /// The part of Docker that it is.
+    #[must_use]
+    pub fn kind(&self) -> RelayKind {
+        self.kind
     }
 
     /// Where its connections come from: the gateway's address, or the ingress network, which has an address for each machine.
@@ -113,8 +139,8 @@ impl Engine {
         }))
     }
 
-    /// Decides on which ports Docker hides the clients: those in the routing mesh, and those that are published on IPv6
-    /// while the container has no IPv6.
+    /// Decides on which ports Docker hides the clients: those in the routing mesh, all ports of a rootless engine or of Docker
+    /// Desktop, and those that are published on IPv6 while the container has no IPv6.
     async fn relays(&self, container: &Value, service: Option<&str>) -> Result<Vec<Relay>, EngineError> {
         let mut relays = Vec::new();
         if let Some(service) = service {
@@ -122,14 +148,35 @@ impl Engine {
         }
 
         // `docker inspect` does not show a task's addresses on `docker_gwbridge`, so the kernel is asked.
-        let targets = targets_on_ipv6(container);
-        if !targets.is_empty()
-            && !subnets::has_ipv6_gateway()
-            && let Some(gateway) = subnets::default_gateway()
-        {
-            relays.push(Relay { is_mesh: false, source: gateway.into(), targets });
+        let targets = public_targets(container, |_| true);
+        let Some(gateway) = subnets::default_gateway().filter(|_| !targets.is_empty()) else { return Ok(relays) };
+
+        if let Some(kind) = self.port_forwarding().await {
+            let sources = [Some(gateway), (kind == RelayKind::Desktop).then_some(DESKTOP_HOST)].into_iter().flatten();
+            relays.extend(sources.map(|source| Relay { kind, source: source.into(), targets: targets.clone() }));
+            return Ok(relays);
+        }
+
+        let targets = public_targets(container, IpAddr::is_ipv6);
+        if !targets.is_empty() && !subnets::has_ipv6_gateway() {
+            relays.push(Relay { kind: RelayKind::Ipv6, source: gateway.into(), targets });
         }
         Ok(relays)
+    }
+
+    /// The relay in front of all ports of this engine. `None` also if the call fails, since a socket proxy may refuse it.
+    async fn port_forwarding(&self) -> Option<RelayKind> {
+        let info: Value =
+            tokio::time::timeout(INFO_TIMEOUT, self.get("describe the engine", "/info")).await.ok()?.ok()?;
+        let is_rootless = items(&info["SecurityOptions"]).any(|option| option == "name=rootless");
+        // Rootless Podman forwards from other addresses than the gateway's, and Docker's fixes do not apply to it.
+        let is_podman = info.get("BuildahVersion").is_some();
+
+        if info["OperatingSystem"].as_str().is_some_and(|name| name.starts_with("Docker Desktop")) {
+            Some(RelayKind::Desktop)
+        } else {
+            (is_rootless && !is_podman).then_some(RelayKind::Rootless)
+        }
     }
 
     async fn routing_mesh(&self, container: &Value, service: &str) -> Result<Option<Relay>, EngineError> {
@@ -139,7 +186,11 @@ impl Engine {
             let network: Value = self.get("inspect a network", &format!("/networks/{id}")).await?;
             let subnet = network["IPAM"]["Config"][0]["Subnet"].as_str().and_then(|text| text.parse().ok());
             if let Some(source) = subnet.filter(|_| network["Ingress"] == true) {
-                return Ok(Some(Relay { is_mesh: true, source, targets: self.mesh_targets(id, service).await? }));
+                return Ok(Some(Relay {
+                    kind: RelayKind::Mesh,
+                    source,
+                    targets: self.mesh_targets(id, service).await?,
+                }));
             }
         }
         Ok(None)
@@ -168,14 +219,14 @@ impl Engine {
     }
 }
 
-/// The ports that other machines can reach over IPv6.
-fn targets_on_ipv6(container: &Value) -> Vec<String> {
-    let is_on_ipv6 = |binding: &Value| {
+/// The ports that other machines can reach, at an address of the host that is `selected`.
+fn public_targets(container: &Value, selected: fn(&IpAddr) -> bool) -> Vec<String> {
+    let is_public = |binding: &Value| {
         let address = binding["HostIp"].as_str().and_then(|text| text.parse::<IpAddr>().ok());
-        address.is_some_and(|address| address.is_ipv6() && !address.is_loopback())
+        address.is_some_and(|address| selected(&address) && !address.is_loopback())
     };
     let ports = entries(&container["NetworkSettings"]["Ports"]);
-    ports.filter(|(_, bindings)| items(bindings).any(is_on_ipv6)).map(|(target, _)| target.clone()).collect()
+    ports.filter(|(_, bindings)| items(bindings).any(is_public)).map(|(target, _)| target.clone()).collect()
 }
 
 fn has_target(targets: &[String], port: u16, protocol: &str) -> bool {
