@@ -1,7 +1,7 @@
 //! What can be wrong with a label, in the words the user reads.
 
 use super::{guards, names_origins};
-use crate::snapshot::Severity;
+use crate::snapshot::{Problem, Severity};
 
 /// A fault of one label. Its text names the value and the fix; the label's name stands beside it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ pub(crate) enum Fault {
     )]
     PortAmbiguous { port: u16, others: Vec<u16>, example: String },
     #[error(
-        "routes to port {port}, but the image exposes only {}: correct it, unless the service really listens on \
+        "routes to port {port}, but {EXPOSES_ONLY} {}: correct it, unless the service really listens on \
          {port}",
         ports(.exposed)
     )]
@@ -155,14 +155,29 @@ pub(crate) enum Fault {
         self::networks(.networks)
     )]
     NetworkNotJoined { value: String, networks: Vec<String> },
-    #[error("is '{value}', which Roo is not in, so its tasks cannot be reached: attach Roo's service to that network")]
+    #[error(
+        "is '{value}', which Roo is not in, so its tasks cannot be reached: attach Roo's service to that network, which publishes the site"
+    )]
     NetworkNotOurs { value: String },
     #[error(
         "is not set, and the service shares no network with Roo ({}), so its tasks cannot be reached: attach both \
-         to the same network, such as forenet",
+         to the same network, such as forenet, which publishes the site",
         self::networks(.networks)
     )]
     NoSharedNetwork { networks: Vec<String> },
+}
+
+/// A released [`Problem`] cannot get a field for its kind, so these words identify [`Fault::PortNotExposed`].
+const EXPOSES_ONLY: &str = "the image exposes only";
+
+impl Problem {
+    /// If the only problem is a port that the image does not expose, a clause such as "the image exposes only the port 80".
+    /// Many applications listen on such a port, so the clause matters only once a connection is refused.
+    #[must_use]
+    pub fn exposed_ports(&self) -> Option<&str> {
+        let start = self.message.find(EXPOSES_ONLY).filter(|_| self.severity == Severity::Warning)?;
+        self.message[start..].split(':').next()
+    }
 }
 
 impl Fault {

@@ -132,7 +132,7 @@ pub(super) fn publish(
     crate::snapshot::task_images::set(&mut services, |id| images.get(id));
     crate::snapshot::task_images::set_next(&mut services, &images);
 
-    for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
+    for problem in problems.iter().filter(|it| it.exposed_ports().is_none() && !before.problems.contains(it)) {
         tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
     }
 

@@ -341,7 +341,9 @@ impl Pilot {
         if tasks(&before) != tasks(&snapshot) {
             self.moved_at = Instant::now();
         }
-        for problem in snapshot.problems.iter().filter(|p| !before.problems.contains(p)) {
+        for problem in
+            snapshot.problems.iter().filter(|it| it.exposed_ports().is_none() && !before.problems.contains(it))
+        {
             tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
         }
         log_new_outages(&before, &snapshot);

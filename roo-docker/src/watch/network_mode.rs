@@ -71,8 +71,10 @@ pub(super) fn share_addresses(listed: &mut [Listed]) {
 pub(super) fn explain(container: &Listed, unreachable: Problem) -> Problem {
     let fix = match mode(container) {
         "host" => "set roo.to to a URL with the address of its machine, such as http://192.168.1.10:8080",
-        "none" => "remove network_mode, and attach it to Roo's network",
-        mode if mode.starts_with("container:") => "start that container, and attach it to Roo's network",
+        "none" => "remove network_mode, and attach it to Roo's network, which publishes its site",
+        mode if mode.starts_with("container:") => {
+            "start that container, and attach it to Roo's network, which publishes the site"
+        }
         _ => return unreachable,
     };
     let message = format!("the container has network_mode {}, and no address that Roo reaches: {fix}", mode(container));
