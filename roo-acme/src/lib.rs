@@ -81,6 +81,7 @@ pub use config::ca_list::{Cas, ExternalAccount};
 pub use config::challenge::{Challenge, Challenges, ProbeConfig, UnknownChallenge};
 pub use config::clock::Clock;
 pub use config::customers::Customers;
+pub use config::eligibility::is_public_name;
 pub use config::rate_limits::{Limit, Limits, registered_domain};
 pub use config::settings::Settings;
 pub use config::transport::{Exchange, Transport};

@@ -84,6 +84,12 @@ impl fmt::Debug for Choices {
     }
 }
 
+/// Whether a public CA can sign this name or wildcard: it is no IP address, is not reserved, and has a public suffix.
+#[must_use]
+pub fn is_public_name(name: &str) -> bool {
+    !is_address(name) && !is_reserved(name) && has_public_suffix(name)
+}
+
 pub(crate) fn is_address(name: &str) -> bool {
     name.parse::<IpAddr>().is_ok()
 }
