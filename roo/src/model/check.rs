@@ -1,7 +1,7 @@
 //! The table of checks. Every finding belongs to one check, and `roo doctor`, `roo status`, the dashboard, notifications and
 //! the history treat the finding as the check's row says.
 //!
-//! A new row also needs a line in the table of `docs/reference/monitoring.md`; an end-to-end test compares the two.
+//! A new row also needs a line in the table of `docs/reference/monitoring.md`. An end-to-end test compares the two tables.
 
 use std::fmt;
 use std::str::FromStr;
@@ -171,6 +171,23 @@ impl Row {
 impl Check {
     pub(crate) fn name(self) -> &'static str {
         self.row().name
+    }
+
+    /// The ID of a finding, such as `dns:shop.example`. A check with several kinds of findings about one subject names the
+    /// `kind` too, as in `disk-slow:NODE`. Acceptances are stored under their IDs, so an ID must stay the same in later releases.
+    pub(crate) fn finding_id(self, kind: Option<&str>, subject: Option<&str>) -> String {
+        let kind = kind.map(|kind| format!("-{kind}")).unwrap_or_default();
+        let subject = subject.map(|subject| format!(":{subject}")).unwrap_or_default();
+        format!("{self}{kind}{subject}")
+    }
+}
+
+/// The command that accepts a finding. The ID is quoted if a shell would change it, as with a wildcard host.
+pub(crate) fn accept_command(id: &str) -> String {
+    if id.chars().all(|character| character.is_ascii_alphanumeric() || ".:/-_".contains(character)) {
+        format!("roo doctor accept {id}")
+    } else {
+        format!("roo doctor accept '{}'", id.replace('\'', r"'\''"))
     }
 }
 

@@ -5,7 +5,8 @@ use std::process::Command;
 use roo_proxy::fields::{self, Field};
 
 use super::repository::{between, read};
-use crate::support::context::roo_bin;
+use crate::support::cluster::Start;
+use crate::support::context::{Context, roo_bin};
 use crate::support::{Result, ensure};
 
 /// Fails unless the text of a reference page between two marks has each name as code.
@@ -36,4 +37,30 @@ fn the_checks_of_the_doctor_are_listed() -> Result<()> {
     let output = Command::new(roo_bin()).args(["doctor", "--skip", "none"]).env_clear().output()?;
     let error = String::from_utf8(output.stderr)?;
     check("monitoring.md", "## `roo doctor`", "\n## ", between(&error, "use one of ", "\n")?.split(", "))
+}
+
+/// Compares the manual with the columns `notifies` and `acceptable` of the table of checks.
+#[tokio::test]
+async fn the_checks_that_notify_or_can_be_accepted_are_listed_and_no_others() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").spawn().await?;
+    let table = node.api.get("/roo/v1/checks").await?.json()?;
+    let rows = table["checks"].as_array().map_or(&[][..], Vec::as_slice);
+    ensure!(!rows.is_empty(), "{table}");
+
+    let page = read("docs/reference/monitoring.md")?;
+    let notifying = between(&page, "names the check that found the problem:", "\n\nRoo sends")?;
+    let notifying: String = notifying.lines().filter_map(|line| line.strip_prefix("- ")?.split(": ").next()).collect();
+    let acceptable = between(&page, "### Accepted findings", "\n## ")?;
+    let acceptable: String =
+        acceptable.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next()).collect();
+
+    for row in rows {
+        let name = row["check"].as_str().unwrap_or_default();
+        for (column, list) in [("notifies", &notifying), ("acceptable", &acceptable)] {
+            let is_listed = ['`', '-', ':'].iter().any(|end| list.contains(&format!("`{name}{end}")));
+            ensure!(is_listed == (row[column] != "none"), "monitoring.md differs from `{column}` of {row}");
+        }
+    }
+    Ok(())
 }

@@ -1,5 +1,7 @@
 //! `roo doctor` on a healthy cluster, and against faults of single nodes.
 
+mod accepted;
+
 use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpStream};
@@ -91,6 +93,9 @@ async fn a_low_descriptor_limit_and_a_small_then_full_disk_are_found() -> Result
     let descriptors = format!("warning descriptors {id}");
     let found = diagnosed(&node, &[], &[&descriptors, &format!("warning disk {id}")]).await?;
     ensure!(advice(&found, "descriptors").contains("about 750 of 20000"), "{found}");
+    // The lack of space has no ID.
+    let error = text(&roo(Some(&node), &["doctor", "accept", &format!("disk:{id}")]).await?);
+    ensure!(error.trim_end().ends_with(&format!("the current IDs are: descriptors:{id}")), "{error}");
 
     disk.fill()?;
     diagnosed(&node, &[], &[&descriptors, &format!("error disk {id}")]).await?;
@@ -108,7 +113,9 @@ async fn names_must_resolve_to_the_cluster_directly_or_through_a_load_balancer()
             Start::new(&context, "node").args(FEW_CONNECTIONS).args(["--acme-resolver", &dns.address.to_string()]);
         let nodes = [start(node).await?];
         let (node, upstream) = (&nodes[0], Upstream::saying("up").await?);
-        for rule in ["shop.example:http", "*.apps.example:http", "dev.localhost:http"] {
+        for rule in
+            ["shop.example:http", "*.apps.example:http", "dev.localhost:http", "nas.local:http", "*.home.lan:http"]
+        {
             route(&nodes, rule, &upstream.url()).await?;
         }
         let [balancer, stranger, nobody] = [7, 8, 9].map(|host| Ipv4Addr::new(127, 0, 0, host));
@@ -126,6 +133,17 @@ async fn names_must_resolve_to_the_cluster_directly_or_through_a_load_balancer()
             let found = diagnosed(node, &[], &[&expected[0], &expected[1]]).await?;
             ensure!(advice(&found, "dns").contains(message), "{found}");
         }
+
+        // An accepted warning returns as an error, which can be accepted in turn.
+        let accept = ["doctor", "accept", "dns:shop.example", "dns:*.apps.example"];
+        ok(node, &accept).await?;
+        diagnosed(node, &["--strict"], &[]).await?;
+        dns.set(Vec::new());
+        diagnosed(node, &[], &["error dns *.apps.example", "error dns shop.example"]).await?;
+        ok(node, &accept).await?;
+        diagnosed(node, &[], &[]).await?;
+        ok(node, &["doctor", "unaccept", accept[2], accept[3]]).await?;
+
         dns.set(vec![balancer, Ipv4Addr::LOCALHOST]);
         assert_eq!(status(&diagnosed(node, &[], &[]).await?, "dns"), "ok");
         Ok(())

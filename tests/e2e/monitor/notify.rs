@@ -9,8 +9,9 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
-use super::{id, route, start, visit};
+use super::{id, route, shows, start, visit};
 use crate::disk::Small;
+use crate::docker::daemon::{Daemon, State, backends, container, isolated};
 use crate::support::cli::{self, ok};
 use crate::support::cluster::{Cluster, Node, Start, formed};
 use crate::support::context::Context;
@@ -51,7 +52,7 @@ pub async fn webhook() -> Result<(Upstream, Arc<Inbox>)> {
 }
 
 impl Inbox {
-    fn messages(&self) -> Vec<(Parts, String)> {
+    pub(super) fn messages(&self) -> Vec<(Parts, String)> {
         self.accepted.lock().expect("a lock").clone()
     }
 
@@ -317,4 +318,30 @@ async fn an_upload_without_buffer_space_is_reported() -> Result<()> {
     let upload = super::request(Method::POST, "app.test", "/", "x".repeat(200_000));
     assert_eq!(super::send(node.http, upload).await?.status, 200);
     inbox.ends_with("buffers", "firing").await
+}
+
+#[tokio::test]
+async fn a_started_container_resolves_its_alarm_without_a_visitor() -> Result<()> {
+    isolated(async {
+        let (context, (server, inbox)) = (Context::new(), webhook().await?);
+        backends([1]).await?;
+        let running = container("shop", "shop.test", 1);
+        let mut stopped = running.clone();
+        stopped["State"] = json!("exited");
+        stopped["Status"] = json!("Exited (1) 1 second ago");
+        stopped["NetworkSettings"]["Networks"]["forenet"]["IPAddress"] = json!("");
+
+        let state = State { containers: vec![running.clone()], is_worker: true, ..State::default() };
+        let daemon = Daemon::start(&context, "docker", state)?;
+        let notify = ["--notify", &server.url(), "--notify-after", "1s"];
+        let node = start(Start::new(&context, "node").args(daemon.args()).args(notify)).await?;
+        shows(&node.api, "/roo/v1/routes/shop.test:http", |_| true).await?;
+
+        for (container, status) in [(&stopped, "firing"), (&running, "resolved"), (&stopped, "firing")] {
+            daemon.change(|state| state.containers = vec![container.clone()]);
+            inbox.ends_with("shop.test:http", status).await?;
+        }
+        Ok(())
+    })
+    .await
 }

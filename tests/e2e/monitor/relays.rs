@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::notify::webhook;
-use super::{FEW_CONNECTIONS, advice, diagnosed, findings, id, shows};
+use super::{FEW_CONNECTIONS, advice, diagnosed, doctor, findings, id, shows};
 use crate::docker::daemon::{Daemon, State, isolated};
 use crate::openings::{ANN, run};
 use crate::support::api::{request, send};
@@ -99,11 +99,86 @@ async fn a_list_that_covers_the_gateway_is_an_error_and_a_visitor_a_warning() ->
 
         assert_eq!(send((GATEWAY, 80).into(), request(Method::GET, "app.test", "/", "")).await?.status, 200);
         run(&node, "policy rm login --yes").await?;
-        diagnosed(&node, &SKIP, &["warning ingress"]).await?;
+        diagnosed(&node, &SKIP, &[&format!("warning ingress {}/visitors", id(&node).await?)]).await?;
         shows(&node.api, "/roo/v1/attention", |found| findings(found).is_empty()).await?;
 
         shell("ip addr add fd00::2/64 dev eth0 nodad; ip -6 route add default via fd00::1").await?;
         diagnosed(&node, &SKIP, &[]).await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn one_acceptance_covers_all_lists_of_a_node_and_its_visitors_and_ends_the_alarm() -> Result<()> {
+    isolated(async {
+        let (context, (server, inbox)) = (Context::new(), webhook().await?);
+        let daemon = standalone(&context, &[(80, "::")])?;
+        let node = start(&context, &daemon, &["--notify", &server.url(), "--notify-after", "1s"]).await?;
+        let node_id = id(&node).await?;
+        let (accept, subject) = (format!("doctor accept ingress-ipv6:{node_id}"), format!("{node_id}/routes"));
+        let add_list = "route add http://lan.test --respond hello --allow-client 172.16.0.0/12";
+
+        // The Swarm tutorial accepts the warning, before any route has a list.
+        run(&node, "route add http://app.test --respond hello").await?;
+        let warning = format!("warning ingress {node_id}/visitors");
+        until("the visitor is noticed", async || {
+            send((GATEWAY, 80).into(), request(Method::GET, "app.test", "/", "")).await?;
+            ensure!(findings(&doctor(&node, &SKIP).await?.1) == [warning.as_str()]);
+            Ok(())
+        })
+        .await?;
+        run(&node, &accept).await?;
+        let printed = run(&node, add_list).await?;
+        ensure!(!printed.contains("strangers pass"), "{printed}");
+        assert_eq!(diagnosed(&node, &SKIP, &[]).await?["accepted"], 2);
+
+        run(&node, &accept.replace("accept", "unaccept")).await?;
+        let found = diagnosed(&node, &SKIP, &[&format!("error ingress {subject}"), &warning]).await?;
+        let parts = ["if the machine has IPv6", "`ip -6 address show scope global`", &accept];
+        ensure!(parts.iter().all(|part| advice(&found, "ingress").contains(part)), "{found}");
+        inbox.ends_with(&subject, "firing").await?;
+
+        run(&node, &accept).await?;
+        inbox.ends_with(&subject, "resolved").await?;
+        let name = node.api.get("/roo/v1/accepted").await?.json()?["accepted"][0]["by"].take();
+        let said = format!("Resolved: {} has accepted this finding", name.as_str().unwrap_or("?"));
+        ensure!(inbox.messages().iter().any(|(_, body)| body.contains(&said)), "{:?}", inbox.messages());
+        let status = run(&node, "status").await?;
+        ensure!(!status.contains("strangers"), "{status}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn rootless_docker_and_docker_desktop_hide_ipv4_clients_too() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = standalone(&context, &[(80, "0.0.0.0")])?;
+        let node = start(&context, &daemon, &[]).await?;
+        let node_id = id(&node).await?;
+
+        let rootless = json!({ "OperatingSystem": "Debian", "SecurityOptions": ["name=seccomp", "name=rootless"] });
+        let desktop = json!({ "OperatingSystem": "Docker Desktop" });
+        for (info, list, relay, fix) in [
+            (&rootless, "172.16.0.0/12", "rootless", "change Docker's port forwarding"),
+            (&desktop, "172.16.0.0/12", "desktop", "Docker Engine for Linux"),
+            (&desktop, "192.168.0.0/16", "desktop", "192.168.65.1"),
+        ] {
+            daemon.answer("/info", Answer::json(info));
+            run(&node, &format!("route add http://app.test --respond hello --allow-client {list}")).await?;
+            let found = diagnosed(&node, &SKIP, &[&format!("error ingress {node_id}/{relay}/routes")]).await?;
+            ensure!(advice(&found, "ingress").contains(fix), "{found}");
+            assert_eq!(found["findings"][0]["id"], format!("ingress-{relay}:{node_id}"));
+            run(&node, "route rm http://app.test").await?;
+        }
+
+        run(&node, "route add http://app.test --respond hello --allow-client 172.16.0.0/12").await?;
+        for answer in [Answer::error(403, "denied"), Answer::json(&json!({ "SecurityOptions": ["name=seccomp"] }))] {
+            daemon.answer("/info", answer);
+            diagnosed(&node, &SKIP, &[]).await?;
+        }
+        Ok(())
     })
     .await
 }
@@ -166,6 +241,11 @@ async fn compose_must_publish_the_ports_of_routes() -> Result<()> {
         let found = diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8000", "warning port 0.0.0.0:8001"]).await?;
         ensure!(advice(&found, "port").contains("0.0.0.0:8000:8000/tcp"), "{found}");
         ensure!(advice(&found, "port").contains("write 127.0.0.1"), "{found}");
+
+        run(&node, "doctor accept port:8000").await?;
+        diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8001"]).await?;
+        let status = run(&node, "status").await?;
+        ensure!(status.contains("port 8001/udp") && !status.contains("port 8000/tcp"), "{status}");
         Ok(())
     })
     .await

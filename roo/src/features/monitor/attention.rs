@@ -8,6 +8,7 @@ use roo_acme::Authority;
 use roo_docker::{Outage, OutageCause};
 use roo_kv::{Key, Status, Store};
 
+use super::accepted::Acceptances;
 use super::calls::{self, Node, NodeResponses};
 use super::finding::Finding;
 use super::finding::Severity::{self, Error, Warning};
@@ -23,21 +24,31 @@ use crate::model::check::Check;
 const CURRENT_FIX: &str = "check its disk, and that it and the other nodes reach each other's Raft port";
 pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
 
+/// The result of one look at the cluster.
+pub(super) struct Attention {
+    /// Those that nobody has accepted.
+    pub(super) findings: Vec<Finding>,
+    /// The other findings, each with the name of the administrator who accepted it.
+    pub(super) accepted: Vec<(Finding, String)>,
+    pub(super) statuses: Statuses,
+}
+
 impl Monitor {
     /// The problems of the cluster, and of the selected routes. Those of Docker services need [`Selection::All`].
     pub(crate) async fn attention(&self, selection: &Selection) -> Vec<Finding> {
-        self.attention_with_statuses(selection).await.0
+        self.attention_with_statuses(selection).await.findings
     }
 
-    pub(super) async fn attention_with_statuses(&self, selection: &Selection) -> (Vec<Finding>, Statuses) {
+    pub(super) async fn attention_with_statuses(&self, selection: &Selection) -> Attention {
         let (statuses, status) = (self.statuses(selection).await, self.store.status());
         let mut findings = Vec::from_iter(statuses.quorum.clone());
         findings.extend(self.unread_services(&status, &statuses.state).await);
         findings.extend(nodes(&self.store, &statuses.nodes, status.is_ready()));
         // Without a quorum no node is current, and that is reported above.
         let reported = statuses.nodes.answered.iter().flat_map(|(_, findings)| findings);
-        findings.extend(reported.filter(|finding| finding.check != Check::Node || status.is_ready()).cloned());
-        findings.extend(self.unpublished_ports().into_iter().map(super::doctor::UnpublishedPort::finding));
+        findings
+            .extend(reported.filter(|it| it.check != Check::Node || status.is_ready()).cloned().map(with_restored_id));
+        findings.extend(self.unpublished_ports().iter().map(super::doctor::UnpublishedPort::finding));
         findings.extend(self.store_quota());
         let (of_routes, named_services) = statuses.findings(selection);
         findings.extend(of_routes);
@@ -47,9 +58,16 @@ impl Monitor {
             findings.extend(services(&statuses, &named_services));
             findings.extend(self.sleeping_auth_services());
             findings.extend(self.expiry_findings().await);
+        }
+
+        let acceptances = Acceptances::read(&self.store).await;
+        let with_name = |finding: &Finding| Some((finding.clone(), acceptances.of(finding)?.by.clone()));
+        let accepted = findings.iter().filter_map(with_name).collect();
+        findings.retain(|finding| !acceptances.covers(finding));
+        if *selection == Selection::All {
             self.record_problems(&findings);
         }
-        (findings, statuses)
+        Attention { findings, accepted, statuses }
     }
 
     /// Without a CA, a proxy in front may terminate TLS, and then a route needs no certificate.
@@ -127,6 +145,16 @@ impl Monitor {
     }
 }
 
+/// Sets the ID of one of a node's [own findings](Monitor::own_findings), which the node has not sent.
+fn with_restored_id(finding: Finding) -> Finding {
+    match finding.check.parse() {
+        Ok(Check::Ingress) => super::doctor::with_relay_id(finding),
+        // The other finding of this check, about a daemon that cannot be read, has no subject.
+        Ok(Check::Docker) if finding.subject.is_some() => super::volumes::with_id(finding),
+        _ => finding,
+    }
+}
+
 /// Leaves out the outages of the `named` services, which are in the findings of their routes.
 fn services(statuses: &Statuses, named: &HashSet<String>) -> Vec<Finding> {
     let report = &statuses.docker;
@@ -137,6 +165,7 @@ fn services(statuses: &Statuses, named: &HashSet<String>) -> Vec<Finding> {
     let labels = report.problems.iter().chain(&report.conflicts).filter(|problem| !is_outage(problem)).map(|it| {
         Finding::of(Check::Label, Severity::error_if(it.severity.as_deref() != Some("warning")), it.problem())
             .about(&it.service)
+            .acceptable_as(it.finding_id())
     });
     let outages = report.outages.iter().filter(|outage| !named.contains(&outage.service.to_lowercase()));
     let mut findings: Vec<Finding> = labels.chain(outages.map(|it| outage(statuses, it))).collect();
@@ -216,8 +245,8 @@ async fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
             |key: &Key| *selection == Selection::All || found.rule.is_some() && selection.includes(rule_in(key));
         let is_repeated = found.is_expiry && *selection == Selection::All;
         if found.is_shown(is_selected) && !is_repeated {
-            let subject = found.rule.map(|rule| rule.to_string()).or(found.policy.map(|name| name.to_string()));
-            findings.push(Finding { subject, ..Finding::new(Check::Route, Warning, found.problem, found.fix) });
+            let (subject, id) = (found.subject(), found.id());
+            findings.push(Finding { subject, id, ..Finding::new(Check::Route, Warning, found.problem, found.fix) });
         }
     }
     for (target, pause) in state.pauses.iter() {

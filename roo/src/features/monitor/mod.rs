@@ -6,6 +6,7 @@
 //! The charts, `roo doctor`, `roo tail` and `roo top` all work that way. For the last two, each worker thread keeps its
 //! recent failures, a sample of its requests, and one queue per reader (`telemetry::live` in `roo-proxy`).
 
+pub(crate) mod accepted;
 pub(crate) mod api;
 pub(crate) mod attention;
 pub(crate) mod calls;
@@ -182,12 +183,12 @@ impl Selection {
 pub(super) const FEATURE: Feature = Feature {
     openapi: &[include_str!("openapi.yaml"), include_str!("diagnostics.yaml")],
     schemas: bodies! {
-        requests: [],
+        requests: [model::accepted::NewAcceptances],
         responses: [
             model::diagnostics::Connection, model::diagnostics::Upstream, model::explain::Explanation,
             crate::model::traffic::RouteHealth, crate::model::traffic::Traffic, model::requests::LiveRequests,
             model::requests::Top, doctor::Diagnosis, finding::Findings, model::history::TrafficHistory,
-            crate::model::readiness::Readiness, api::monitor::CheckList,
+            crate::model::readiness::Readiness, api::monitor::CheckList, model::accepted::AcceptanceList,
         ],
     },
     examples: cli::EXAMPLES,

@@ -97,3 +97,24 @@ paths:
       parameters: [{name: skip, in: query, description: Comma-separated names of checks to skip., schema: {type: string}}]
       responses: {"200": {description: "Every check, and what they found.", json: {$ref: Diagnosis}}}
       x-errors: {"400": [bad-query]}
+  /roo/v1/accepted:
+    get:
+      operationId: listAccepted
+      summary: the accepted findings
+      x-access: admin
+      responses: {"200": {description: Sorted by ID., json: {$ref: AcceptanceList}}}
+    post:
+      operationId: acceptFindings
+      summary: accept current findings; needs a quorum
+      x-access: admin
+      requestBody: {required: true, json: {$ref: NewAcceptances, examples: [{ids: ["dns:shop.example"], reason: behind a CDN}]}}
+      responses: {"200": {description: All of them are accepted., json: {$ref: Written}}}
+      x-errors: {"400": [bad-acceptance], "404": [not-found], "409": [feature-level]}
+  /roo/v1/accepted/{id}:
+    parameters: [{name: id, in: path, required: true, description: The ID of a finding., schema: {type: string}}]
+    delete:
+      operationId: unacceptFinding
+      summary: report the finding again; needs a quorum
+      x-access: admin
+      responses: {"200": {description: The acceptance is removed., json: {$ref: Written}}}
+      x-errors: {"404": [not-found]}

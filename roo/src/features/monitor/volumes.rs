@@ -44,5 +44,9 @@ fn finding(node: &Node, volume: &UnusedVolume) -> Finding {
     let fix =
         format!("to use that volume, {use_steps}. To delete its data instead, run `{remove_command}` on that machine");
     // A warning of this check sends no notification: the volume may be an old copy that is kept on purpose.
-    Finding::new(Check::Docker, Severity::Warning, message, fix).about(format!("{}/{name}", node.id))
+    with_id(Finding::new(Check::Docker, Severity::Warning, message, fix).about(format!("{}/{name}", node.id)))
+}
+
+pub(super) fn with_id(finding: Finding) -> Finding {
+    finding.acceptable(Some("volume"))
 }

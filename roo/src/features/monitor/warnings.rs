@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Monitor;
+use super::accepted::Acceptances;
 use super::finding::{Finding, Severity};
 use crate::features::discovery::docker::{NGINX_PROXY_PASSWORDS, SwarmState, service_of};
 use crate::model::check::Check;
@@ -30,15 +31,19 @@ impl Monitor {
                  requests get 503 while it sleeps"
             );
             let fix = "set the minimum of its label roo.scale to 1, as in roo.scale=1..1";
-            Finding::new(Check::Service, Severity::Warning, message, fix).about(service)
+            Finding::new(Check::Service, Severity::Warning, message, fix).about(service).acceptable(Some("auth"))
         };
         first_rules.into_iter().map(finding).collect()
     }
 
     /// The warnings about Docker's services for `roo status`, of those that `may_list` accepts.
-    pub(crate) async fn service_warnings(&self, may_list: impl Fn(&str) -> bool) -> Vec<String> {
-        let sleeping =
-            self.sleeping_auth_services().into_iter().filter(|it| it.subject.as_deref().is_some_and(&may_list));
+    pub(crate) async fn service_warnings(
+        &self,
+        may_list: impl Fn(&str) -> bool,
+        accepted: &Acceptances,
+    ) -> Vec<String> {
+        let is_shown = |it: &Finding| it.subject.as_deref().is_some_and(&may_list) && !accepted.covers(it);
+        let sleeping = self.sleeping_auth_services().into_iter().filter(is_shown);
         let mut warnings: Vec<String> = sleeping.map(|it| format!("{}; {}", it.message, it.fix)).collect();
         let mut open =
             SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await.open_virtual_hosts;

@@ -9,6 +9,7 @@ use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RouteTable, RuleF
 
 use super::literals::{USE_ALLOW_CLIENTS, USELESS_ALLOW_ADDRESSES, has_useless_allow_addresses};
 use super::{State, bypass};
+use crate::model::check::Check;
 use crate::store::keys;
 
 /// The most warnings about what one write opens.
@@ -20,6 +21,8 @@ pub(crate) struct RouteFinding {
     pub(crate) rule: Option<RuleKey>,
     /// The policy with `hosts` that causes it.
     pub(crate) policy: Option<PolicyName>,
+    /// The item of `policy` that it is about.
+    item: Option<String>,
     /// Another rule whose settings it reveals.
     reveals: Option<RuleKey>,
     /// It is about an open rule that takes requests from a protected one.
@@ -42,6 +45,20 @@ impl RouteFinding {
         Self { reveals: Some(other), ..self }
     }
 
+    /// The rule, or else the policy.
+    pub(crate) fn subject(&self) -> Option<String> {
+        self.rule.as_ref().map(ToString::to_string).or_else(|| self.policy.as_ref().map(ToString::to_string))
+    }
+
+    /// The ID by which it is accepted. An expiry has none.
+    pub(crate) fn id(&self) -> Option<String> {
+        let subject = self.subject().filter(|_| !self.is_expiry)?;
+        Some(match &self.item {
+            Some(item) => Check::Route.finding_id(Some("policy"), Some(&format!("{subject}/{item}"))),
+            None => Check::Route.finding_id(self.is_overlap.then_some("open"), Some(&subject)),
+        })
+    }
+
     /// Whether a caller that may read the keys that are `shown` may see it.
     pub(crate) fn is_shown(&self, shown: impl Fn(&Key) -> bool) -> bool {
         match &self.rule {
@@ -60,13 +77,14 @@ impl fmt::Display for RouteFinding {
 impl From<RuleFinding> for RouteFinding {
     fn from(RuleFinding { key, problem, fix, policy, reveals, is_overlap, is_expiry, .. }: RuleFinding) -> Self {
         let problem = format!("route {problem}");
-        Self { rule: Some(key), policy, reveals, is_overlap, is_expiry, problem, fix, separator: ": " }
+        Self { rule: Some(key), policy, item: None, reveals, is_overlap, is_expiry, problem, fix, separator: ": " }
     }
 }
 
 impl From<PolicyFinding> for RouteFinding {
-    fn from(PolicyFinding { policy, problem, fix, .. }: PolicyFinding) -> Self {
-        Self { policy: Some(policy), problem: format!("policy {problem}"), fix, separator: ": ", ..Self::default() }
+    fn from(PolicyFinding { policy, item, problem, fix, .. }: PolicyFinding) -> Self {
+        let problem = format!("policy {problem}");
+        Self { policy: Some(policy), item: Some(item), problem, fix, separator: ": ", ..Self::default() }
     }
 }
 

@@ -3,12 +3,16 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
-use roo_docker::Publication;
+use roo_docker::{Publication, RelayKind};
+use roo_kv::{ReadLevel, Store};
 use roo_proxy::{IpNet, RuleKey, Scheme};
 
 use super::State;
 use crate::input::address::network_text;
+use crate::model::check::{Check, accept_command};
+use crate::store::keys;
 
 /// The relays in front of this node. The monitor sets them, and all clones share them.
 pub(crate) type Relays = Arc<Mutex<Vec<Relay>>>;
@@ -20,17 +24,22 @@ pub(crate) struct Relay {
     is_task: bool,
     /// Their names, such as `https` or `api`.
     listeners: Vec<&'static str>,
+    store: Store,
 }
 
 impl Relay {
-    pub(crate) fn all_of(publication: &Publication, listeners: &[(&'static str, SocketAddr)]) -> Vec<Self> {
+    pub(crate) fn all_of(
+        publication: &Publication,
+        listeners: &[(&'static str, SocketAddr)],
+        store: &Store,
+    ) -> Vec<Self> {
         let all = publication.relays().iter().map(|docker| {
             let reached = listeners.iter().filter(|(name, address)| {
                 let protocol = if *name == "http3" { "udp" } else { "tcp" };
                 !address.ip().is_loopback() && docker.includes(address.port(), protocol)
             });
             let listeners = reached.map(|(name, _)| *name).collect();
-            Self { docker: docker.clone(), is_task: publication.is_task(), listeners }
+            Self { docker: docker.clone(), is_task: publication.is_task(), listeners, store: store.clone() }
         });
         all.collect()
     }
@@ -53,42 +62,100 @@ impl Relay {
         by_own_port || rule.transport.is_none() && by_listener
     }
 
+    /// The relay's name in the IDs and the subjects of findings.
+    pub(crate) fn name(&self) -> &'static str {
+        match self.docker.kind() {
+            RelayKind::Mesh => MESH,
+            RelayKind::Rootless => ROOTLESS,
+            RelayKind::Desktop => DESKTOP,
+            _ => IPV6,
+        }
+    }
+
+    /// One ID covers all lists and the warning about visitors.
+    fn finding_id(&self) -> String {
+        Check::Ingress.finding_id(Some(self.name()), Some(&self.store.status().node_id.to_string()))
+    }
+
+    fn is_accepted(&self) -> bool {
+        let Ok(key) = keys::accepted(&self.finding_id()) else { return false };
+        // A stale read does not wait.
+        matches!(self.store.get(&key, ReadLevel::Stale).now_or_never(), Some(Ok(Some(_))))
+    }
+
+    /// What Roo cannot see from its container, as the start of a sentence. Empty if the relay certainly hides clients.
+    pub(crate) fn condition(&self) -> &'static str {
+        match self.docker.kind() {
+            RelayKind::Mesh | RelayKind::Desktop => "",
+            RelayKind::Rootless => "if Docker uses its default port forwarding, ",
+            _ => "if the machine has IPv6, ",
+        }
+    }
+
     /// A clause that says which clients get which address.
     pub(crate) fn effect(&self) -> String {
         let source = network_text(self.source());
-        if self.docker.is_mesh() {
-            format!("the ingress routing mesh gives every client an address in {source}")
-        } else {
-            format!("Docker gives every IPv6 client the address {source}")
+        match self.docker.kind() {
+            RelayKind::Mesh => format!("the ingress routing mesh gives every client an address in {source}"),
+            RelayKind::Rootless => format!("rootless Docker gives every client the address {source}"),
+            RelayKind::Desktop => format!("Docker Desktop can give every client the address {source}"),
+            _ => format!("Docker gives every IPv6 client the address {source}"),
         }
     }
 
     /// The fix for a list that covers the relay.
     pub(crate) fn list_fix(&self) -> String {
         let source = network_text(self.source());
-        if self.docker.is_mesh() {
-            return format!(
-                "list only networks outside {source}, or {MESH_FIX}. If strangers cannot reach the ports, confirm that by also \
-                 listing the mesh's single address, which `roo tail` shows"
-            );
+        let narrow = if self.docker.is_mesh() { "outside" } else { "that do not contain" };
+        format!("{}. Otherwise list only networks {narrow} {source}, or {}", self.test(), self.docker_fix())
+    }
+
+    /// The fix for hidden visitors.
+    pub(crate) fn visitor_fix(&self) -> String {
+        format!("{}. Otherwise {}", self.test(), self.docker_fix())
+    }
+
+    /// How to find out whether the relay does harm, and what to do if it does none.
+    fn test(&self) -> String {
+        let test = match self.docker.kind() {
+            RelayKind::Mesh | RelayKind::Desktop => "if strangers cannot reach the published ports",
+            RelayKind::Rootless => {
+                "open a site from another machine while `roo tail` runs. If that shows the other machine's address"
+            }
+            _ => "run `ip -6 address show scope global` on the machine. If that prints nothing",
+        };
+        format!("{test}, run `{}`", accept_command(&self.finding_id()))
+    }
+
+    /// How to make Docker pass on the addresses of clients.
+    fn docker_fix(&self) -> &'static str {
+        match self.docker.kind() {
+            RelayKind::Mesh => MESH_FIX,
+            RelayKind::Rootless => {
+                "change Docker's port forwarding, as \"Rootless Docker and Podman\" in docs/how-to/containers.md shows"
+            }
+            RelayKind::Desktop => "run Roo on Docker Engine for Linux, or behind a proxy that passes the address on",
+            _ if self.is_task => {
+                "recreate the network docker_gwbridge with --ipv6, as \"IPv6\" in docs/tutorials/docker-swarm.md shows"
+            }
+            _ => {
+                "publish the ports on 0.0.0.0 only, or with Docker 27 or later set `enable_ipv6: true` on Roo's network"
+            }
         }
-        format!(
-            "list only networks that do not contain {source}, or {}. If strangers cannot reach the machine over IPv6, confirm \
-             that by also listing {source} itself",
-            ipv6_fix(self.is_task)
-        )
     }
 }
 
 pub(crate) const MESH_FIX: &str = "publish the ports with `mode: host`, as Roo's stack file does";
 
-/// How to make Docker pass on the addresses of IPv6 clients.
-pub(crate) fn ipv6_fix(is_task: bool) -> &'static str {
-    if is_task {
-        "recreate the network docker_gwbridge with --ipv6, as \"IPv6\" in docs/tutorials/docker-swarm.md shows"
-    } else {
-        "publish the ports on 0.0.0.0 only, or with Docker 27 or later set `enable_ipv6: true` on Roo's network"
-    }
+/// The names of the relays.
+pub(crate) const IPV6: &str = "ipv6";
+pub(crate) const MESH: &str = "mesh";
+const ROOTLESS: &str = "rootless";
+const DESKTOP: &str = "desktop";
+
+/// Whether an ID is that of a relay on one machine, which the warning about visitors shares with the errors about lists.
+pub(crate) fn is_id_of_machine(id: &str) -> bool {
+    [IPV6, ROOTLESS, DESKTOP].iter().any(|name| id.starts_with(&Check::Ingress.finding_id(Some(name), Some(""))))
 }
 
 impl State {
@@ -104,9 +171,10 @@ impl State {
     /// The same as warnings for the writer of `rule`.
     pub(super) fn relay_warnings(&self, rule: &RuleKey) -> Vec<String> {
         let relays = self.relays.lock().clone();
-        let warnings = relays.iter().filter_map(|relay| {
+        let warnings = relays.iter().filter(|relay| !relay.is_accepted()).filter_map(|relay| {
             let (_, list) = self.rules_open_to(relay, Some(rule)).pop()?;
-            Some(format!("strangers pass {list} on route {rule}, because {}: {}", relay.effect(), relay.list_fix()))
+            let (condition, effect) = (relay.condition(), relay.effect());
+            Some(format!("{condition}strangers pass {list} on route {rule}, because {effect}: {}", relay.list_fix()))
         });
         warnings.collect()
     }

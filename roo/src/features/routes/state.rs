@@ -144,8 +144,13 @@ impl State {
     }
 
     /// The same for all routes that are `shown`; and of those only the findings, which no route has in its status.
-    pub(crate) async fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> [Vec<String>; 2] {
-        let findings = self.findings().await;
+    pub(crate) async fn all_warnings(
+        &self,
+        shown: impl Fn(&Key) -> bool,
+        is_accepted: impl Fn(&str) -> bool,
+    ) -> [Vec<String>; 2] {
+        let mut findings = self.findings().await;
+        findings.retain(|finding| !finding.id().is_some_and(|id| is_accepted(&id)));
         let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));

@@ -81,6 +81,11 @@ pub(crate) fn notify() -> Key {
     known(NOTIFY.to_owned())
 }
 
+/// The key of the acceptance of a finding.
+pub(crate) fn accepted(id: &str) -> Result<Key, roo_kv::KeyError> {
+    Key::try_from(format!("{ACCEPTED_PREFIX}{id}"))
+}
+
 /// The key that locks the API.
 pub(crate) fn api_lock() -> Key {
     known(API_LOCK.to_owned())

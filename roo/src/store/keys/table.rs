@@ -109,6 +109,8 @@ table! {
     STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 6;
     /// Reported problems and undelivered notifications, from the holder of the lock `notify`.
     NOTIFY = "com.roo.notify", Plain, Roo, Skipped, 3;
+    /// `<ID>`: an accepted finding, from `roo doctor accept`.
+    ACCEPTED_PREFIX = "com.roo.accepted:", Plain, Admin, Copied, 8;
     /// `<what>`: the holder of a lock, bound to a lease.
     LOCK_PREFIX = "com.roo.lock:", Plain, Roo, Skipped, 1;
     /// `<name>`: a certificate and its key, issued or imported.

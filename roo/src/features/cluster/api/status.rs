@@ -14,6 +14,7 @@ use crate::api::Rights;
 use crate::features::cluster::model::status::{Disk, DnsFailover, Listener, Ports, Snapshot, Status};
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::model::{DockerView, Swarm};
+use crate::features::monitor::accepted::Acceptances;
 use crate::model::{Id, name_of};
 use crate::store::keys;
 
@@ -28,8 +29,9 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
     let levels = api.store.feature_levels();
     let (state, waiting_for) = state_of(&api, &status.phase);
     let (disk, last_snapshot) = disk_usage(&api).await;
-    let swarm = swarm_summary(&api, &rights).await;
-    let [route_warnings, other_warnings] = warnings(&api, &rights).await;
+    let accepted = Acceptances::read(&api.store).await;
+    let swarm = swarm_summary(&api, &rights, &accepted).await;
+    let [route_warnings, other_warnings] = warnings(&api, &rights, &accepted).await;
     let mut problems = api.certificates.problems(&api.vault).await;
     problems.retain(|problem| rights.may_list_certificate(&problem.name));
     let connections = api.control.stats().connections;
@@ -63,7 +65,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         started: status.started,
         listeners: listeners(&api),
         addresses: addresses(&api),
-        ports: if rights.may_list(keys::ROUTE_PREFIX) { ports(&api) } else { Ports::default() },
+        ports: if rights.may_list(keys::ROUTE_PREFIX) { ports(&api, &accepted) } else { Ports::default() },
         nodes: nodes::rows(&status, &levels),
         routes: route_count(&api, &rights),
         route_warnings,
@@ -100,26 +102,31 @@ async fn disk_usage(api: &ClusterApi) -> (Disk, Option<Snapshot>) {
     (Disk { log: footprint.log, snapshots: footprint.snapshots, state: footprint.state }, snapshot)
 }
 
-async fn swarm_summary(api: &ClusterApi, rights: &Rights) -> Option<Swarm> {
-    let swarm = match &api.swarm {
+async fn swarm_summary(api: &ClusterApi, rights: &Rights, accepted: &Acceptances) -> Option<Swarm> {
+    let mut swarm = match &api.swarm {
         Some(swarm) => Some(swarm.summary().await),
         None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
     };
+    if let Some(view) = swarm.as_mut().and_then(|swarm| swarm.view.as_mut()) {
+        view.problems
+            .retain(|it| it.severity.as_deref() != Some("warning") || !accepted.covers_warning(&it.finding_id()));
+    }
     swarm.map(|swarm| within_scope(swarm, rights))
 }
 
 /// The status's `route_warnings` and `other_warnings`.
-async fn warnings(api: &ClusterApi, rights: &Rights) -> [Vec<String>; 2] {
+async fn warnings(api: &ClusterApi, rights: &Rights, accepted: &Acceptances) -> [Vec<String>; 2] {
     let [mut route_warnings, mut other_warnings] =
-        api.routes.state().all_warnings(|key| rights.may_read(key.as_str())).await;
+        api.routes.state().all_warnings(|key| rights.may_read(key.as_str()), |id| accepted.covers_warning(id)).await;
 
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
-    let of_services = api.monitor.service_warnings(may_list).await;
+    let of_services = api.monitor.service_warnings(may_list, accepted).await;
     route_warnings.extend_from_slice(&of_services);
     other_warnings.extend(of_services);
 
     if rights.may_list(keys::ROUTE_PREFIX) {
-        for finding in api.monitor.volume_findings().into_iter().chain(api.monitor.memory_finding()) {
+        let findings = api.monitor.volume_findings().into_iter().chain(api.monitor.memory_finding());
+        for finding in findings.filter(|finding| !accepted.covers(finding)) {
             let warning = format!("{}; {}", finding.message, finding.fix);
             route_warnings.push(warning.clone());
             other_warnings.push(warning);
@@ -182,7 +189,7 @@ fn addresses(api: &ClusterApi) -> Vec<Listener> {
 }
 
 /// The ports that routes name besides, and what is in the way of those that are not listened on.
-fn ports(api: &ClusterApi) -> Ports {
+fn ports(api: &ClusterApi, accepted: &Acceptances) -> Ports {
     let ports = api.control.ports();
     let mut failed: Vec<_> = ports
         .failed
@@ -197,7 +204,7 @@ fn ports(api: &ClusterApi) -> Ports {
             None => open.push(port.address),
         }
     }
-    let unpublished = api.monitor.unpublished_ports().into_iter();
+    let unpublished = api.monitor.unpublished_ports().into_iter().filter(|port| !accepted.covers(&port.finding()));
     failed.extend(unpublished.map(|port| Listener::new(port.listener, port.address, Some(port.error()))));
     Ports { open: open.iter().map(ToString::to_string).collect(), failed }
 }

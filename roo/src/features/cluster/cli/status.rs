@@ -15,7 +15,7 @@ use crate::features::cluster::api::nodes::milliseconds;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 use crate::features::discovery::model::Swarm;
-use crate::features::monitor::finding::{Finding, Findings, PER_CHECK_MAX};
+use crate::features::monitor::finding::{Finding, Findings, ListedFinding, PER_CHECK_MAX};
 use crate::features::routes::api::routes::TOTAL;
 use crate::features::routes::model::{Route, RouteStatus};
 use crate::model::check::{About, Check, Severity};
@@ -45,9 +45,9 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
 
     let errors: Vec<&Finding> = attention.findings.iter().filter(|it| it.severity == Severity::Error).collect();
     let access_errors = errors.iter().filter(|it| it.check == Check::Api || it.check == Check::Ingress);
-    status.json["remote_label_problems"] = json!(remote_labels(&status, &attention));
-    status.json["access_errors"] = json!(Vec::from_iter(access_errors));
-    status.json["errors"] = json!(errors);
+    status.json["remote_label_problems"] = with_ids(remote_labels(&status, &attention));
+    status.json["access_errors"] = with_ids(access_errors.copied());
+    status.json["errors"] = with_ids(errors);
     match &problems {
         Some((routes, omitted)) => {
             let item = |(rule, status): &(String, RouteStatus)| json!({ "rule": rule, "status": status });
@@ -58,6 +58,10 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     }
     client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default(), &attention)));
     Ok(())
+}
+
+fn with_ids<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> serde_json::Value {
+    json!(Vec::from_iter(findings.into_iter().map(ListedFinding::from)))
 }
 
 async fn route_problems(client: &ClientArgs) -> Result<Problems, Failure> {

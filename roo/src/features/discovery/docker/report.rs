@@ -14,12 +14,16 @@ use super::desired_rules::{Conflict, service_of};
 use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, deployment, document, instances, origins};
 use crate::features::discovery::model::{FailedUpdate, LabelProblem};
 use crate::features::routes;
+use crate::model::check::Check;
 use crate::model::name_of;
 use crate::model::readiness::Problem;
 use crate::store::keys;
 
 /// Each list is cut off at this size when stored, which keeps the whole below the limit for a value.
-const LIST_BYTES_MAX: usize = 140 * 1024;
+const LIST_BYTES_MAX: usize = 125 * 1024;
+
+/// The labels may be meant for another Roo cluster on the same engine, such as an internal one.
+const PUBLISHES: &str = "that publishes the site through this Roo cluster";
 
 /// The warning for routes from `VIRTUAL_HOST`.
 pub(crate) const NGINX_PROXY_PASSWORDS: &str = "Roo does not read nginx-proxy's htpasswd files, so a site that they \
@@ -40,6 +44,9 @@ pub(crate) struct Report {
     stopped: Vec<String>,
     /// The services with a route from `VIRTUAL_HOST` whose labels say nothing about authentication.
     pub(crate) open_virtual_hosts: Vec<String>,
+    /// The services whose labels name a port that their image does not expose, each with a clause about the exposed ports.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    exposed_ports: Vec<(String, String)>,
     /// The rules that lead to a service in `outages`.
     #[serde(skip)]
     pub(crate) affected_rules: BTreeSet<String>,
@@ -61,9 +68,12 @@ impl Report {
             .services
             .iter()
             .filter(|it| it.is_stopped() && !it.routes.is_empty() && it.label_metadata().next().is_none());
+        let exposed_ports =
+            snapshot.problems.iter().filter_map(|it| Some((it.service.clone(), it.exposed_ports()?.to_owned())));
         Self {
+            exposed_ports: exposed_ports.collect(),
             stopped: stopped.map(|service| service.name.clone()).collect(),
-            problems: snapshot.problems.iter().map(Into::into).collect(),
+            problems: snapshot.problems.iter().filter(|it| it.exposed_ports().is_none()).map(Into::into).collect(),
             conflicts: conflicts.iter().map(Into::into).collect(),
             outages: current.filter_map(|service| service.reported_outage().cloned()).collect(),
             failed_updates: Vec::new(),
@@ -125,6 +135,7 @@ impl Report {
         limit(&mut self.failed_updates);
         limit(&mut self.on_hold);
         limit(&mut self.stopped);
+        limit(&mut self.exposed_ports);
         limit(&mut self.open_virtual_hosts);
         (self != Self::default()).then(|| json!(self).to_string().into())
     }
@@ -136,6 +147,12 @@ impl Report {
         self.on_hold.extend(other.on_hold);
         self.stopped.extend(other.stopped);
         self.open_virtual_hosts.extend(other.open_virtual_hosts);
+        self.exposed_ports.extend(other.exposed_ports);
+    }
+
+    /// A clause about the ports that a service's image exposes, if its labels name another port.
+    pub(crate) fn exposed_ports_of(&self, service: &str) -> Option<&str> {
+        self.exposed_ports.iter().find(|(name, _)| name.eq_ignore_ascii_case(service)).map(|(_, ports)| ports.as_str())
     }
 
     /// Why the service behind a destination URL has no running task.
@@ -174,6 +191,11 @@ impl From<&Conflict> for LabelProblem {
 }
 
 impl LabelProblem {
+    /// The ID by which a warning about this label is accepted.
+    pub(crate) fn finding_id(&self) -> String {
+        Check::Label.finding_id(None, Some(&format!("{}/{}", self.service, self.label)))
+    }
+
     pub(crate) fn problem(&self) -> Problem {
         let Self { service, label, message, cause, fix, .. } = self.clone();
         let fix = fix.unwrap_or_else(|| {
@@ -188,11 +210,15 @@ pub(crate) fn outage_problem(outage: &Outage, diagnosis: Option<&Diagnosis>, is_
     let (service, diagnosis) = (&outage.service, diagnosis.filter(|it| it.kind == outage.cause));
     let fix = diagnosis.and_then(|it| it.fix.clone()).unwrap_or_else(|| match (outage.cause, is_container) {
         (OutageCause::NoSharedNetwork, true) => {
-            "add Roo's network to its `networks` in the Compose file, or run `docker network connect NETWORK CONTAINER`"
-                .to_owned()
+            format!(
+                "add Roo's network to its `networks` in the Compose file, or run `docker network connect NETWORK CONTAINER`; \
+                 {PUBLISHES}"
+            )
         }
         (OutageCause::NoSharedNetwork, false) => {
-            format!("attach {service} and Roo to one network: `docker service update --network-add NETWORK {service}`")
+            format!(
+                "attach {service} and Roo to one network: `docker service update --network-add NETWORK {service}`; {PUBLISHES}"
+            )
         }
         (_, true) => {
             "`docker ps --all` shows the state of its containers, and `docker logs CONTAINER` their errors".to_owned()
@@ -228,6 +254,7 @@ mod tests {
             for is_container in [false, true] {
                 let fix = outage_problem(&down, None, is_container).fix;
                 assert_eq!(fix.contains("docker service"), !is_container, "{cause:?}");
+                assert_eq!(fix.contains("publishes the site"), cause == NoSharedNetwork, "{cause:?}");
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The API handlers.
 
+mod accepted;
 pub(crate) mod access_log;
 pub(crate) mod connections;
 pub(crate) mod debug;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 
 use roo_proxy::Control;
 
-use crate::api::methods::{get, post};
+use crate::api::methods::{delete, get, post};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::bans::enforce::BanCache;
@@ -83,6 +84,8 @@ pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
         .admin("/roo/v1/access-log/reopen", post(access_log::reopen))
         .admin("/roo/v1/notify/test", post(notify::test))
         .admin("/roo/v1/doctor", get(monitor::doctor))
+        .admin("/roo/v1/accepted", get(accepted::list).post(accepted::accept))
+        .admin("/roo/v1/accepted/{*id}", delete(accepted::unaccept))
         .admin("/roo/v1/connections", get(connections::connections))
         .admin("/roo/v1/upstreams", get(connections::upstreams))
         .admin("/debug/pprof", get(debug::index))

@@ -8,13 +8,14 @@ use clap::Args as ClapArgs;
 use clap::builder::styling::{AnsiColor, Style};
 use serde_json::json;
 
+use super::accepted;
 use crate::cli::client::ClientArgs;
 use crate::cli::output::{self, printable};
 use crate::error::Failure;
 use crate::features::monitor::attention;
 use crate::features::monitor::doctor::{CheckResult, Diagnosis};
 use crate::features::monitor::finding::{Finding, Severity};
-use crate::model::check::Check;
+use crate::model::check::{Check, accept_command};
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
@@ -26,9 +27,15 @@ pub(crate) struct Args {
     /// Leave out checks, such as dns,api
     #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = Check::from_str)]
     skip: Vec<Check>,
+    #[command(subcommand)]
+    command: Option<accepted::Command>,
 }
 
 pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
+    if let Some(command) = &args.command {
+        return accepted::run(&args.client, command).await;
+    }
+
     let skip: Vec<&str> = args.skip.iter().map(|check| check.name()).collect();
     let diagnosis = match args.client.json(&format!("/roo/v1/doctor?skip={}", skip.join(","))).await {
         Ok(diagnosis) => diagnosis,
@@ -62,7 +69,7 @@ fn without_node(client: &ClientArgs, cause: &str) -> Diagnosis {
     findings.extend(directory.and_then(|directory| attention::disk("this machine", &directory, 0, false)));
     let checks =
         [Check::Node, Check::Disk].into_iter().filter_map(|check| CheckResult::failed(check, &findings)).collect();
-    Diagnosis { checks, found: findings.into() }
+    Diagnosis { checks, found: findings.into(), accepted: 0 }
 }
 
 fn print(args: &Args, diagnosis: &Diagnosis) {
@@ -77,10 +84,16 @@ fn print(args: &Args, diagnosis: &Diagnosis) {
         for finding in findings {
             print_line(if finding.severity == Severity::Error { "error" } else { "warning" }, check, &finding.message);
             print_line("", "", &format!("fix: {}", finding.fix));
+            if let Some(id) = &finding.id {
+                print_line("", "", &format!("if intended: {}", accept_command(id)));
+            }
         }
     }
     if diagnosis.found.omitted > 0 {
         println!("{} not shown", output::counted(diagnosis.found.omitted, "more finding"));
+    }
+    if diagnosis.accepted > 0 {
+        println!("{}; `roo doctor accepted` shows why", output::counted(diagnosis.accepted, "accepted finding"));
     }
 }
 

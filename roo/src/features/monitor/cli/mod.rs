@@ -1,5 +1,6 @@
 //! The commands.
 
+mod accepted;
 pub(crate) mod connections;
 pub(crate) mod doctor;
 pub(crate) mod explain;
@@ -11,6 +12,9 @@ use crate::features::Examples;
 
 pub(super) const EXAMPLES: &[Examples] = &[
     ("doctor", &["roo doctor", "roo doctor --strict --skip dns --json"]),
+    ("doctor accept", &["roo doctor accept dns:shop.example --reason 'behind a CDN'"]),
+    ("doctor accepted", &["roo doctor accepted"]),
+    ("doctor unaccept", &["roo doctor unaccept dns:shop.example"]),
     ("upstream ls", &["roo upstream ls"]),
     ("tail", &["roo tail", "roo tail shop.example --status 5xx", "roo tail --client 10.0.0.0/8 --json"]),
     ("top", &["roo top", "roo top shop.example --status 404 --limit 20"]),

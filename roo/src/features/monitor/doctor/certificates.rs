@@ -32,7 +32,7 @@ async fn unusable_ca(monitor: &Monitor, config: &AcmeConfig) -> Option<Finding> 
 
     let message = format!("the CA {directory} cannot issue certificates: {}", problem.message);
     let fix = certificate_fix::of_setting(problem.kind).unwrap_or("check the settings for this CA");
-    Some(Finding::new(Check::Certificate, Severity::Warning, message, fix).about(directory))
+    Some(Finding::new(Check::Certificate, Severity::Warning, message, fix).about(directory).acceptable(Some("ca")))
 }
 
 async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
@@ -51,8 +51,8 @@ async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
 
         // A certificate is stored once for each of its names.
         if findings.iter().all(|finding| finding.message != message) {
-            findings
-                .push(Finding::new(Check::Certificate, Severity::Warning, message, INCOMPLETE_CHAIN_FIX).about(name));
+            let finding = Finding::new(Check::Certificate, Severity::Warning, message, INCOMPLETE_CHAIN_FIX);
+            findings.push(finding.about(name).acceptable(Some("chain")));
         }
     }
     findings

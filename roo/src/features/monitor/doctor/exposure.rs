@@ -1,4 +1,4 @@
-//! How a node's ports are exposed: the API, and the listeners behind Docker's relays. `relays` has the errors.
+//! How a node's ports are exposed: the API, and the listeners behind Docker's relays. `relays` has the other findings.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ use super::{Report, Results};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
-use crate::features::routes::relays::{MESH_FIX, ipv6_fix};
+use crate::features::routes::relays::{MESH, MESH_FIX};
 use crate::input::address::is_private;
 use crate::model::check::Check;
 
@@ -24,9 +24,9 @@ pub(super) struct Exposure {
     /// The ports of the HTTP and HTTPS listeners.
     listeners: Vec<u16>,
     swarm: Swarm,
-    /// See [`roo_docker::proxied_ipv6_ports`].
+    /// The ports behind a relay other than the routing mesh.
     proxied_ipv6_ports: Vec<u16>,
-    /// Whether no visitor has come through those ports' relay yet. The machine may have no IPv6 at all.
+    /// Whether no visitor has recently come through that relay. Only nodes of 0.10.0 and earlier read it.
     is_ipv6_unused: bool,
     /// Whether Docker has listed the container's ports. `None` outside a container.
     knows_ports: Option<bool>,
@@ -98,22 +98,11 @@ impl Exposure {
         } else {
             return None;
         };
-        Some(Finding::new(Check::Api, severity, message, fix).about(node.id))
+        Some(Finding::new(Check::Api, severity, message, fix).about(node.id).acceptable(None))
     }
 
     fn proxied_listener(&self) -> Option<&u16> {
         self.listeners.iter().find(|port| self.proxied_ipv6_ports.contains(port))
-    }
-
-    fn ipv6_finding(&self) -> Option<Finding> {
-        let port = self.proxied_listener().filter(|_| !self.is_ipv6_unused)?;
-        let message = format!(
-            "port {port} is published on IPv6, but Roo's container has no IPv6 address, so access logs, rate limits and IP \
-             allowlists see all IPv6 clients as the private address of the network's gateway; a request has come from there, \
-             from an IPv6 client or from the Docker host itself"
-        );
-        let fix = ipv6_fix(matches!(self.swarm, Swarm::Published { .. }));
-        Some(Finding::new(Check::Ingress, Severity::Warning, message, fix))
     }
 
     fn ingress_finding(&self) -> Option<Finding> {
@@ -126,7 +115,7 @@ impl Exposure {
                  allowlists see only the mesh's private address",
                 hidden.join(" and ")
             );
-            Finding::new(Check::Ingress, Severity::Warning, message, MESH_FIX)
+            Finding::new(Check::Ingress, Severity::Warning, message, MESH_FIX).acceptable(Some(MESH))
         })
     }
 }
@@ -150,7 +139,7 @@ impl Swarm {
     }
 }
 
-/// The TCP ports behind the routing mesh, or else behind `docker-proxy`.
+/// The TCP ports behind the routing mesh, or else behind another relay.
 fn relayed_ports(publication: &Publication, is_mesh: bool) -> Vec<u16> {
     let relays = publication.relays().iter().filter(|relay| relay.is_mesh() == is_mesh);
     relays.flat_map(roo_docker::Relay::tcp_ports).collect()
@@ -158,10 +147,7 @@ fn relayed_ports(publication: &Publication, is_mesh: bool) -> Vec<u16> {
 
 pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut Results) {
     for (node, Report { exposure, .. }) in reports {
-        for finding in [exposure.api_finding(node, is_locked), exposure.ingress_finding(), exposure.ipv6_finding()]
-            .into_iter()
-            .flatten()
-        {
+        for finding in exposure.api_finding(node, is_locked).into_iter().chain(exposure.ingress_finding()) {
             // All tasks of a service report its published ports, and a relay's error for the API says more.
             let is_same_api = |known: &Finding| known.check == Check::Api && known.subject == finding.subject;
             if !results.findings.iter().any(|known| *known == finding || is_same_api(known)) {
@@ -191,8 +177,7 @@ fn note_ingress(reports: &[(Node, Report)], results: &mut Results) {
     };
 
     if all().any(|it| it.proxied_listener().is_some()) {
-        let summary =
-            "Docker would hide the addresses of IPv6 clients, but Roo has seen no such client since its start";
+        let summary = "Docker may hide the addresses of some clients, but no such client has come in the last hour";
         results.notes.push((Check::Ingress, "ok", summary.to_owned()));
     } else if !all().any(is_checked) {
         let reason =

@@ -208,9 +208,9 @@ fn different_mtus<'a>(links: impl Iterator<Item = (&'a Node, &'a Link)>) -> Vec<
         if let Some((other, higher)) = mtus.get(&(*to, *from)).filter(|(_, reverse)| reverse > mtu) {
             let message = format!("{node} has an MTU of {mtu} towards {other}, which has {higher}");
             let fix = format!("set the MTU to {mtu} on all nodes, or larger UDP datagrams are lost");
-            findings
-                .entry(from)
-                .or_insert_with(|| Finding::new(Check::Mtu, Severity::Warning, message, fix).about(from));
+            findings.entry(from).or_insert_with(|| {
+                Finding::new(Check::Mtu, Severity::Warning, message, fix).about(from).acceptable(None)
+            });
         }
     }
     findings.into_values().collect()
@@ -249,4 +249,14 @@ fn skews(own: &Node, links: &[Link]) -> Option<Vec<Finding>> {
         })
     };
     Some(clocks.iter().filter_map(finding).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<(), clock::Response>(clock::TOPIC);
+    }
 }

@@ -24,6 +24,9 @@ use self::exposure::Exposure;
 use self::links::Link;
 pub(crate) use self::published::UnpublishedPort;
 pub(super) use self::published::read as read_published_ports;
+pub(super) use self::relays::with_id as with_relay_id;
+use super::accepted::Acceptances;
+use super::attention::Attention;
 use super::calls::{self, Node};
 use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection, attention};
@@ -98,6 +101,9 @@ pub(crate) struct Diagnosis {
     pub(crate) checks: Vec<CheckResult>,
     #[serde(flatten)]
     pub(crate) found: Findings,
+    /// The number of findings that are left out because an administrator has accepted them.
+    #[serde(default)]
+    pub(crate) accepted: usize,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -153,9 +159,22 @@ struct Report {
     descriptors: Option<Finding>,
     slow_disk: Option<Finding>,
     unpublished_ports: Vec<Finding>,
-    /// Empty, except from nodes of 0.6.0. The status of the route has the same.
-    unresolved: Vec<Finding>,
+    /// Nodes of 0.10.0 and earlier send this list empty, under another name, and do not read it.
+    #[serde(rename = "unresolved")]
+    relayed_visitors: Vec<Finding>,
     web_roots: Vec<Finding>,
+}
+
+impl Report {
+    /// The findings that the node has made itself, with the IDs that it has not sent.
+    fn into_findings(self) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.unpublished_ports.into_iter().map(published::with_id));
+        findings.extend(self.relayed_visitors.into_iter().map(relays::with_id));
+        findings.extend(self.web_roots.into_iter().map(|finding| finding.acceptable(Some("files"))));
+        findings.extend(self.slow_disk.map(|finding| finding.acceptable(Some("slow"))));
+        findings.extend(self.descriptors.map(|finding| finding.acceptable(None)));
+        findings
+    }
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
@@ -164,15 +183,38 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
         let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
         let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };
         let (links, exposure, web_roots) = tokio::join!(links, Exposure::read(&monitor), web_roots(&monitor));
-        let unpublished_ports = monitor.unpublished_ports().into_iter().map(UnpublishedPort::finding).collect();
+        let unpublished_ports = monitor.unpublished_ports().iter().map(UnpublishedPort::finding).collect();
         let slow_disk = slow_disk::check(&monitor);
-        Report { links, exposure, descriptors, slow_disk, unpublished_ports, unresolved: Vec::new(), web_roots }
+        let relayed_visitors = Vec::from_iter(monitor.relayed_visitor());
+        Report { links, exposure, descriptors, slow_disk, unpublished_ports, relayed_visitors, web_roots }
     });
 }
 
 impl Monitor {
     /// Runs all checks but those to `skip`, on all nodes.
     pub(crate) async fn doctor(&self, skip: &[Check]) -> Diagnosis {
+        let mut results = self.run_checks(skip).await;
+
+        let acceptances = Acceptances::read(&self.store).await;
+        let accepted: Vec<Finding> = results.findings.extract_if(.., |finding| acceptances.covers(finding)).collect();
+        // The usual summary would deny what the accepted findings say.
+        for check in Check::ALL.iter().filter(|check| accepted.iter().any(|finding| finding.check == **check)) {
+            results.notes.push((*check, "ok", "all of its findings are accepted".to_owned()));
+        }
+
+        Diagnosis {
+            checks: Check::ALL.iter().map(|check| results.of(*check)).collect(),
+            found: results.findings.into(),
+            accepted: accepted.len(),
+        }
+    }
+
+    /// The findings of all checks, including the accepted ones.
+    pub(super) async fn all_findings(&self) -> Vec<Finding> {
+        self.run_checks(&[]).await.findings
+    }
+
+    async fn run_checks(&self, skip: &[Check]) -> Results {
         let probes_links = links::CHECKS.iter().any(|check| !skip.contains(check));
         let names = async { if skip.contains(&Check::Dns) { Results::default() } else { names::check(self).await } };
         let reports = calls::ask_all::<Report>(&self.store, TOPIC, &probes_links, TIMEOUT);
@@ -182,10 +224,11 @@ impl Monitor {
             }
             self.attention_with_statuses(&Selection::All).await
         };
-        let (mut results, reports, (attention, statuses), certificates) =
+        let (mut results, reports, Attention { findings, accepted, statuses }, certificates) =
             tokio::join!(names, reports, attention, certificates::check(self, skip));
 
-        results.findings.extend(attention);
+        results.findings.extend(findings);
+        results.findings.extend(accepted.into_iter().map(|(finding, _)| finding));
         results.findings.extend(certificates);
         results.findings.extend(open_scripts(self).await);
         for (node, error) in &reports.missing {
@@ -202,10 +245,10 @@ impl Monitor {
         links::check(&status, &reports, &mut results);
         let lock = self.store.get(&keys::api_lock(), ReadLevel::Stale).await;
         exposure::check(&reports, matches!(lock, Ok(Some(_))), &mut results);
-        for finding in reports.iter().flat_map(|(_, report)| report.unpublished_ports.iter().chain(&report.web_roots)) {
-            // All tasks of a service report the same.
-            if !results.findings.contains(finding) {
-                results.findings.push(finding.clone());
+        for finding in reports.into_iter().flat_map(|(_, report)| report.into_findings()) {
+            // All tasks of a service report the same ports and files.
+            if !results.findings.contains(&finding) {
+                results.findings.push(finding);
             }
         }
 
@@ -217,16 +260,11 @@ impl Monitor {
                 }
             }
         }
-        results.findings.extend(voters(&status));
-        results.findings.extend(reports.iter().filter_map(|(_, report)| report.slow_disk.clone()));
-        results.findings.extend(reports.into_iter().filter_map(|(_, report)| report.descriptors));
+        results.findings.extend(voters(&status).map(|finding| finding.acceptable(None)));
 
         results.findings.retain(|finding| skip.iter().all(|check| finding.check != *check));
         skip.iter().for_each(|check| results.skip(*check, "as requested"));
-        Diagnosis {
-            checks: Check::ALL.iter().map(|check| results.of(*check)).collect(),
-            found: results.findings.into(),
-        }
+        results
     }
 }
 
@@ -243,7 +281,9 @@ async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
 async fn open_scripts(monitor: &Monitor) -> Vec<Finding> {
     let found = monitor.control.exception_findings(&monitor.routes.state().table, None).await;
     let finding = |it: RuleFinding| {
-        Finding::new(Check::Route, Severity::Warning, format!("route {}", it.problem), it.fix).about(it.key)
+        Finding::new(Check::Route, Severity::Warning, format!("route {}", it.problem), it.fix)
+            .about(it.key)
+            .acceptable(Some("script"))
     };
     found.open_scripts.into_iter().map(finding).collect()
 }
@@ -290,4 +330,14 @@ fn descriptors(node: &Node, connections: u64) -> Option<Finding> {
         fd_limit::needed_for(connections).max(2 * open)
     );
     Some(Finding::new(Check::Descriptors, Severity::error_if(is_exhausted), message, fix).about(node.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_match_their_samples() {
+        crate::store::topic_samples::check::<bool, Report>(TOPIC);
+    }
 }

@@ -59,9 +59,9 @@ pub(super) async fn check(monitor: &Monitor) -> Results {
     let mut results = Results::default();
     let hosts = monitor.routes.origins(|_| true).into_iter().map(|origin| origin.host);
     let hosts = hosts.chain(monitor.settings.dashboard_host.clone().map(HostPattern::Exact));
-    let names: BTreeSet<String> = hosts.filter(is_in_dns).map(|host| host.to_string()).collect();
+    let names: BTreeSet<String> = hosts.filter(is_in_public_dns).map(|host| host.to_string()).collect();
     if names.is_empty() {
-        results.skip(Check::Dns, "no route has a DNS name");
+        results.skip(Check::Dns, "no route has a public DNS name");
         return results;
     }
 
@@ -95,10 +95,9 @@ pub(super) async fn check(monitor: &Monitor) -> Results {
     results
 }
 
-fn is_in_dns(host: &HostPattern) -> bool {
-    let text = host.to_string();
-    let is_address = text.starts_with('[') || text.parse::<IpAddr>().is_ok();
-    !host.is_any() && !is_address && text.contains('.') && !text.ends_with(".localhost")
+/// Perhaps only the clients can resolve a private name, as with mDNS and `nas.local`.
+fn is_in_public_dns(host: &HostPattern) -> bool {
+    !host.is_any() && roo_acme::is_public_name(&host.to_string())
 }
 
 async fn resolve(resolver: Option<SocketAddr>, name: String) -> (String, Result<Vec<IpAddr>, String>) {
@@ -203,7 +202,7 @@ fn finding(
         }
         _ => return None,
     };
-    Some(Finding::new(Check::Dns, severity, message, fix).about(name))
+    Some(Finding::new(Check::Dns, severity, message, fix).about(name).acceptable(None))
 }
 
 #[cfg(test)]

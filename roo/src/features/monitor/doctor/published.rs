@@ -29,9 +29,16 @@ impl UnpublishedPort {
         format!("{}; {}", self.message, self.fix)
     }
 
-    pub(in crate::features::monitor) fn finding(self) -> Finding {
-        Finding::new(Check::Port, self.severity, self.message, self.fix).about(self.address)
+    pub(crate) fn finding(&self) -> Finding {
+        with_id(Finding::new(Check::Port, self.severity, &self.message, &self.fix).about(self.address))
     }
+}
+
+/// The ID has only the port, since Docker publishes a port for all addresses of the container.
+pub(super) fn with_id(finding: Finding) -> Finding {
+    let port = finding.subject.as_deref().and_then(|address| address.rsplit(':').next());
+    let id = Check::Port.finding_id(None, port);
+    finding.acceptable_as(id)
 }
 
 /// Asks Docker until it has said which ports this container has, and then logs the errors of their relays.
@@ -57,7 +64,7 @@ impl Monitor {
             return Ok(None);
         };
 
-        let relays = Relay::all_of(&publication, &self.settings.listeners);
+        let relays = Relay::all_of(&publication, &self.settings.listeners, &self.store);
         self.control.watch_relays(relays.iter().filter(|relay| !relay.docker.is_mesh()).map(Relay::source));
         *self.routes.relays().lock() = relays;
         *self.settings.publication.lock() = Some(publication.clone()).filter(Publication::is_complete);

@@ -1,14 +1,16 @@
-//! Errors for the strangers that Docker's relays let in: at an unlocked API, or through a list that covers a relay.
+//! Findings about Docker's relays: errors for the strangers that they let in, at an unlocked API or through a list that covers a
+//! relay, and a warning once a visitor has come through one.
 //!
 //! Scripts on the Docker host arrive from a relay's address too, so Roo refuses nobody for it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::features::monitor::accepted::Acceptances;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::{Monitor, Selection};
-use crate::features::routes::relays::Relay;
+use crate::features::routes::relays::{IPV6, Relay};
 use crate::model::check::Check;
 
 const ROUTES_NAMED_MAX: usize = 5;
@@ -27,7 +29,9 @@ pub(super) async fn log_errors(monitor: Arc<Monitor>) {
 
     let mut logged = Vec::new();
     loop {
-        let errors = monitor.relay_errors(&Selection::All);
+        let accepted = Acceptances::read(&monitor.store).await;
+        let mut errors = monitor.relay_errors(&Selection::All);
+        errors.retain(|error| !accepted.covers(error));
         for error in errors.iter().filter(|error| !logged.contains(*error)) {
             tracing::error!("{}; {}", error.message, error.fix);
         }
@@ -41,7 +45,44 @@ pub(super) fn open_access(needs_token: bool) -> &'static str {
     if needs_token { "read all keys and routes" } else { "change routes and administer the cluster" }
 }
 
+/// The subject is `NODE/RELAY/WHAT`. The IPv6 relay has `NODE/WHAT`, as the open alarms of 0.10.0 have.
+fn ingress_finding(node: &Node, relay: &Relay, what: &str, finding: Finding) -> Finding {
+    with_id(match relay.name() {
+        IPV6 => finding.about(format!("{}/{what}", node.id)),
+        name => finding.about(format!("{}/{name}/{what}", node.id)),
+    })
+}
+
+/// Derives the ID of an [`ingress_finding`] from its subject.
+pub(in crate::features::monitor) fn with_id(finding: Finding) -> Finding {
+    let parts: Vec<&str> = finding.subject.iter().flat_map(|subject| subject.split('/')).collect();
+    let id = match parts[..] {
+        [node, _] => Check::Ingress.finding_id(Some(IPV6), Some(node)),
+        [node, relay, _] => Check::Ingress.finding_id(Some(relay), Some(node)),
+        _ => return finding,
+    };
+    finding.acceptable_as(id)
+}
+
 impl Monitor {
+    /// The warning about a recent request from a relay. The routing mesh has its own warning, which needs no request.
+    pub(super) fn relayed_visitor(&self) -> Option<Finding> {
+        let relays = self.routes.relays().lock().clone();
+        let reaches_sites =
+            |relay: &&Relay| !relay.docker.is_mesh() && (relay.reaches("http") || relay.reaches("https"));
+        let relay = relays.iter().find(reaches_sites).filter(|_| self.control.has_relayed_visitor())?;
+
+        let node = Node::own(&self.store.status());
+        let message = format!(
+            "on {node}, {}{}, so access logs, rate limits and IP allowlists cannot tell those clients apart; a request has \
+             come that way in the last hour, perhaps only from the Docker host itself",
+            relay.condition(),
+            relay.effect()
+        );
+        let finding = Finding::new(Check::Ingress, Severity::Warning, message, relay.visitor_fix());
+        Some(ingress_finding(&node, relay, "visitors", finding))
+    }
+
     pub(in crate::features::monitor) fn relay_errors(&self, selection: &Selection) -> Vec<Finding> {
         let relays = self.routes.relays().lock().clone();
         let mut errors = Vec::new();
@@ -63,7 +104,8 @@ impl Monitor {
         }
 
         let message = format!(
-            "{node} publishes its API port, and {}, which is private: strangers can {} without a token",
+            "{node} publishes its API port, and {}{}, which is private: strangers can {} without a token",
+            relay.condition(),
             relay.effect(),
             open_access(self.settings.needs_token)
         );
@@ -83,11 +125,11 @@ impl Monitor {
         }
 
         let flags = flags.join(" and ");
-        let message = format!("strangers pass {flags} on {node} and can claim any address, because {}", relay.effect());
-        Some(
-            Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix())
-                .about(format!("{}/proxies", node.id)),
-        )
+        let (condition, effect) = (relay.condition(), relay.effect());
+        let message =
+            format!("{condition}strangers pass {flags} on {node} and can claim any address, because {effect}");
+        let finding = Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix());
+        Some(ingress_finding(node, relay, "proxies", finding))
     }
 
     /// One finding for all routes, since one policy may cover thousands.
@@ -103,10 +145,9 @@ impl Monitor {
         if rules.len() > ROUTES_NAMED_MAX {
             named.push(format!("and the lists of {} more", rules.len() - ROUTES_NAMED_MAX));
         }
-        let message = format!("on {node}, {}, so strangers pass {}", relay.effect(), named.join(", "));
-        Some(
-            Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix())
-                .about(format!("{}/routes", node.id)),
-        )
+        let (condition, effect) = (relay.condition(), relay.effect());
+        let message = format!("on {node}, {condition}{effect}, so strangers pass {}", named.join(", "));
+        let finding = Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix());
+        Some(ingress_finding(node, relay, "routes", finding))
     }
 }

@@ -1,5 +1,6 @@
 //! The JSON bodies of the API.
 
+pub(crate) mod accepted;
 pub(crate) mod diagnostics;
 pub(crate) mod explain;
 pub(crate) mod history;

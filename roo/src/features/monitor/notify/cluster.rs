@@ -1,16 +1,19 @@
 //! Reports the problems of certificates, routes and nodes, on the node that holds the lock.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use roo_kv::{Op, ReadLevel};
 use tokio_util::sync::CancellationToken;
 
-use super::outbox::{Backoff, Outbox};
+use super::message::shortened;
+use super::outbox::{Backoff, Outbox, topic};
 use super::reporter::{Poll, Reporter};
 use super::routes::rule_of;
 use super::{Notifier, QUEUED};
-use crate::features::monitor::status::Status;
+use crate::features::monitor::attention::Attention;
+use crate::features::monitor::status::{RouteState, Status};
 use crate::features::monitor::{Monitor, Selection, now_millis};
 use crate::features::routes::{State, Stored};
 use crate::model::check::Check;
@@ -23,6 +26,8 @@ const LEVEL: u8 = keys::level::NOTIFY;
 /// The lock of a lost node expires after this many intervals, but not before [`LOCK_TTL_MIN`].
 const LOCK_TTL_INTERVALS: u32 = 3;
 const LOCK_TTL_MIN: Duration = Duration::from_secs(5);
+/// A connection to an instance delays a poll by at most this.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
     let ttl = (notifier.interval * LOCK_TTL_INTERVALS).max(LOCK_TTL_MIN);
@@ -64,14 +69,17 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let mut backoff = Backoff::default();
 
     loop {
-        let Some(poll) = stopping.run_until_cancelled(poll(monitor, &outbox)).await else { return };
+        let Some((poll, accepted_by)) = stopping.run_until_cancelled(poll(monitor, &outbox)).await else { return };
 
         let status = monitor.store.status();
         // Without a quorum the list is incomplete, and another node may have the lock.
         if status.is_ready() {
             reporter.update(&mut outbox, &poll, |problem| {
                 let is_member = status.members.iter().any(|member| problem.subject == Some(member.id.to_string()));
-                if (problem.check == Check::Node || problem.check == Check::Backup) && !is_member {
+                if let Some(name) = accepted_by.get(&topic(problem)) {
+                    problem.message.insert_str(0, &format!("{name} has accepted this finding: "));
+                    *problem = shortened(problem);
+                } else if (problem.check == Check::Node || problem.check == Check::Backup) && !is_member {
                     problem.message.push_str("; it was removed from the cluster");
                 } else if rule_of(problem).is_some_and(|rule| !poll.routes.contains_key(rule)) {
                     problem.message.push_str("; the route was removed");
@@ -105,10 +113,11 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     }
 }
 
-/// Fetches the attention list, and the status of the routes that have a finding or an open alarm.
-async fn poll(monitor: &Monitor, outbox: &Outbox) -> Poll {
+/// Fetches the attention list, and the status of the routes that have a finding or an open alarm. The map says who has
+/// accepted the finding of a topic.
+async fn poll(monitor: &Monitor, outbox: &Outbox) -> (Poll, HashMap<String, String>) {
     let began = now_millis();
-    let (findings, statuses) = monitor.attention_with_statuses(&Selection::All).await;
+    let Attention { findings, accepted, statuses } = monitor.attention_with_statuses(&Selection::All).await;
     let mut ended = statuses.time;
 
     let open = || outbox.reported.values().filter_map(rule_of);
@@ -124,7 +133,26 @@ async fn poll(monitor: &Monitor, outbox: &Outbox) -> Poll {
         routes.extend(healthy.into_iter().map(|rule| (rule.clone(), statuses.of(&rule))));
     }
 
-    Poll { began, ended, findings, routes, reporting_nodes: statuses.reporting_nodes }
+    let connectable = connectable_rules(monitor, outbox, &routes).await;
+
+    // A route has one topic for all of its findings, so an accepted warning must not stand for the route's outage.
+    let alarming = accepted.into_iter().filter(|(finding, _)| finding.row().notifies.includes(finding.severity));
+    let accepted_by = alarming.map(|(finding, name)| (topic(&finding), name)).collect();
+    (Poll { began, ended, findings, routes, connectable, reporting_nodes: statuses.reporting_nodes }, accepted_by)
+}
+
+/// Connects to the routes whose instances were reported as down, and have had no contact since. Otherwise such an alarm would stay
+/// open until a visitor comes, and hide the next outage.
+async fn connectable_rules(monitor: &Monitor, outbox: &Outbox, routes: &HashMap<String, Status>) -> HashSet<String> {
+    let is_idle = |rule: &&str| routes.get(*rule).is_some_and(|status| status.verdict.state == RouteState::Idle);
+    let open = outbox.reported.values().filter(|open| open.check == Check::Instances).filter_map(rule_of);
+
+    let connections = open.filter(is_idle).map(|rule| async move {
+        let key = rule.parse().ok()?;
+        tokio::time::timeout(CONNECT_TIMEOUT, monitor.control.verify_route(&key)).await.ok()?.ok()?;
+        Some(rule.to_owned())
+    });
+    join_all(Vec::from_iter(connections)).await.into_iter().flatten().collect()
 }
 
 fn route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {

@@ -19,6 +19,8 @@ pub(super) struct Poll {
     pub(super) findings: Vec<Finding>,
     /// The status of each rule that has a finding or an open alarm. It lacks removed rules.
     pub(super) routes: HashMap<String, Status>,
+    /// The rules with an open alarm about their instances to which this node has just connected.
+    pub(super) connectable: HashSet<String>,
     pub(super) reporting_nodes: ReportingNodes,
 }
 
@@ -47,11 +49,11 @@ impl Reporter {
         self.remember_open_routes(outbox, poll);
     }
 
-    /// The rules whose alarm is about failed checks that the nodes have forgotten, after an edit, a deployment or a restart. Without
-    /// another check, the alarm of an API that answers only 404 would never be resolved.
+    /// The rules whose alarm is about failures that the nodes have forgotten, after an edit, a deployment or a restart. Without a
+    /// check, the alarm of a route without visitors, or of an API that answers only 404, would never be resolved.
     pub(super) fn rules_to_check<'a>(&self, outbox: &'a Outbox, poll: &Poll) -> Vec<&'a str> {
         let needs_check = |open: &'a Finding| {
-            let rule = rule_of(open).filter(|rule| outbox.route_alarms.has_failed_checks(rule))?;
+            let rule = rule_of(open).filter(|_| open.check == Check::Errors)?;
             let status = poll.routes.get(rule)?;
             let failing_age = self.failing_age(outbox, rule, poll);
             let has_worked = status.facts.outcomes.success_age.is_some_and(|age| age <= failing_age);
@@ -66,7 +68,8 @@ impl Reporter {
         let is_unchecked = poll.reporting_nodes.are_unreachable(outbox.reporting_nodes_of(open));
         let Some(rule) = rule_of(open) else { return is_unchecked };
         let Some(status) = poll.routes.get(rule) else { return false };
-        is_unchecked || !is_resolved(open, status, self.failing_age(outbox, rule, poll))
+        is_unchecked
+            || !is_resolved(open, status, self.failing_age(outbox, rule, poll), poll.connectable.contains(rule))
     }
 
     /// A new holder of the lock only knows the time of the alarm. The maximum if that is unknown, or the clock was set back.

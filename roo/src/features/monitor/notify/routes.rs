@@ -30,7 +30,7 @@ pub(super) struct RouteAlarms(BTreeMap<String, Alarms>);
 struct Alarms {
     /// The last alarm, and those in the day before it. Oldest first.
     times: Vec<Millis>,
-    /// Whether checks were failing when the route was last seen `failing`.
+    /// Whether checks were failing when the route was last seen `failing`. Only nodes of 0.10.0 and earlier read it.
     has_failed_checks: bool,
     /// Whether `/` had worked before. The nodes that have seen this may restart during the outage.
     has_root_worked: bool,
@@ -65,10 +65,6 @@ impl RouteAlarms {
         self.0.get(rule)?.times.last().copied()
     }
 
-    pub(super) fn has_failed_checks(&self, rule: &str) -> bool {
-        self.0.get(rule).is_some_and(|alarms| alarms.has_failed_checks)
-    }
-
     pub(super) fn has_root_worked(&self, rule: &str) -> bool {
         self.0.get(rule).is_some_and(|alarms| alarms.has_root_worked)
     }
@@ -85,7 +81,7 @@ impl RouteAlarms {
 
 /// Whether newer evidence has ended an open problem. An edit or a restart of Roo only removes the old evidence. `failing_age` is
 /// the time since the route was last seen `failing`.
-pub(super) fn is_resolved(open: &Finding, status: &Status, failing_age: Millis) -> bool {
+pub(super) fn is_resolved(open: &Finding, status: &Status, failing_age: Millis, is_connectable: bool) -> bool {
     let outcomes = &status.facts.outcomes;
     if status.verdict.state.is_outage() || open.check == Check::Instances && status.is_on_standby() {
         false
@@ -95,6 +91,6 @@ pub(super) fn is_resolved(open: &Finding, status: &Status, failing_age: Millis) 
     } else if open.check == Check::Errors {
         !outcomes.share.is_degraded() && outcomes.success_age.is_some_and(|age| age <= failing_age)
     } else {
-        open.check == Check::Route || !status.is_untested()
+        open.check == Check::Route || is_connectable || !status.is_untested()
     }
 }

@@ -153,6 +153,7 @@ impl Cluster {
             ended: now,
             findings: Vec::from_iter(status.verdict.finding(RULE)),
             routes: [(RULE.to_owned(), status)].into(),
+            connectable: [].into(),
             reporting_nodes: ReportingNodes::default(),
         };
         self.reporter.update(&mut self.outbox, &poll, |_| {});

@@ -1,0 +1,148 @@
+//! `roo doctor accept`, `accepted` and `unaccept`. The tests of the checks `ingress` and `dns` accept their findings too.
+
+use serde_json::Value;
+
+use crate::docker::daemon::{Daemon, State, backends, container, isolated};
+use crate::monitor::{FEW_CONNECTIONS, diagnosed, doctor, findings, scoped, shows, start};
+use crate::openings::{ANN, run};
+use crate::support::api::Api;
+use crate::support::cluster::{Node, Start};
+use crate::support::context::Context;
+use crate::support::upstream::Upstream;
+use crate::support::wait::until;
+use crate::support::{Result, cli, ensure};
+
+const HOOK: &str = "route-open:*.app.test:http/hook/";
+const FEED: &str = "route-open:*.app.test:http/feed/";
+
+/// The output of a command that must fail.
+async fn refused(node: &Node, args: &[&str]) -> Result<String> {
+    let output = cli::roo(Some(node), args).await?;
+    ensure!(!output.status.success(), "{args:?}: {}", cli::text(&output));
+    Ok(cli::text(&output))
+}
+
+async fn accepted(api: &Api) -> Result<Value> {
+    Ok(api.get("/roo/v1/accepted").await?.json()?["accepted"].take())
+}
+
+/// Adds a site with a password, and the two open paths of [`HOOK`] and [`FEED`].
+async fn add_open_paths(node: &Node, upstream: &Upstream) -> Result<()> {
+    let url = upstream.url();
+    run(node, &format!("route add http://*.app.test {url} --basic-auth {ANN}")).await?;
+    run(node, &format!("route add http://*.app.test/hook/ {url}")).await?;
+    run(node, &format!("route add http://*.app.test/feed/ {url}")).await?;
+    let expected = ["warning route *.app.test:http/feed/", "warning route *.app.test:http/hook/"];
+    diagnosed(node, &[], &expected).await.map(drop)
+}
+
+#[tokio::test]
+async fn an_accepted_warning_leaves_doctor_the_status_and_the_attention_list() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;
+    add_open_paths(&node, &upstream).await?;
+    let printed = run(&node, "doctor").await?;
+    ensure!(printed.contains(&format!("if intended: roo doctor accept '{HOOK}'\n")), "{printed}");
+
+    // The same finding about another route still shows.
+    cli::ok(&node, &["doctor", "accept", HOOK, "--reason", "a public webhook"]).await?;
+    let (code, found) = doctor(&node, &["--strict"]).await?;
+    assert_eq!((code, &found["accepted"], &found["findings"][0]["id"]), (1, &1.into(), &FEED.into()), "{found}");
+    assert_eq!(findings(&node.api.get("/roo/v1/attention").await?.json()?), ["warning route *.app.test:http/feed/"]);
+    let status = run(&node, "status").await?;
+    ensure!(status.contains("/feed/") && !status.contains("/hook/"), "{status}");
+
+    cli::ok(&node, &["doctor", "accept", FEED]).await?;
+    let printed = run(&node, "doctor --strict").await?;
+    ensure!(printed.contains("2 accepted findings") && !printed.contains("/feed/"), "{printed}");
+    let list = run(&node, "doctor accepted").await?;
+    ensure!(list.lines().any(|line| line.starts_with(HOOK) && line.ends_with("a public webhook")), "{list}");
+
+    cli::ok(&node, &["doctor", "unaccept", HOOK]).await?;
+    assert_eq!(findings(&doctor(&node, &[]).await?.1), ["warning route *.app.test:http/hook/"]);
+    let error = refused(&node, &["doctor", "unaccept", HOOK]).await?;
+    ensure!(error.contains("is not accepted") && error.contains(FEED), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_an_administrator_accepts_and_only_what_may_be_intended() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).secret()?).await?;
+    add_open_paths(&node, &upstream).await?;
+    run(&node, "route add http://down.test http://nobody.service.roo").await?;
+    let is_outage = |finding: &Value| finding["check"] == "instances";
+    let attention = shows(&node.api, "/roo/v1/attention", |found| is_outage(&found["findings"][0])).await?;
+    assert_eq!(attention["findings"][0].get("id"), None);
+
+    for unknown in ["instances:down.test:http", "route-open:other.test:http/hook/"] {
+        let error = refused(&node, &["doctor", "accept", HOOK, unknown]).await?;
+        ensure!(error.contains(unknown) && error.contains(&format!("{FEED}, {HOOK}")), "{error}");
+    }
+    let error = refused(&node, &["doctor", "accept", HOOK, "--reason", "two\nlines"]).await?;
+    ensure!(error.contains("one line"), "{error}");
+
+    let token = scoped(&node, "com.roo.").await?.token.unwrap_or_default();
+    let error = refused(&node, &["doctor", "accept", HOOK, "--token", &token]).await?;
+    ensure!(error.contains("administer"), "{error}");
+    assert_eq!(accepted(&node.api).await?, Value::Array(Vec::new()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_acceptance_is_audited_and_outlasts_a_restart_and_a_restore() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let first = Start::new(&context, "first").args(FEW_CONNECTIONS).secret()?;
+    let mut node = start(first.clone()).await?;
+    add_open_paths(&node, &upstream).await?;
+    cli::ok(&node, &["doctor", "accept", HOOK]).await?;
+    until("the audit log names the ID", async || {
+        ensure!(node.process.output().contains(&format!("put com.roo.accepted:{HOOK}")));
+        Ok(())
+    })
+    .await?;
+
+    node.stop().await?;
+    let node = start(first).await?;
+    diagnosed(&node, &[], &["warning route *.app.test:http/feed/"]).await?;
+
+    let backup = context.path("backup").display().to_string();
+    cli::ok(&node, &["backup", &backup]).await?;
+    let second = start(Start::new(&context, "second").args(FEW_CONNECTIONS).secret()?).await?;
+    cli::ok(&second, &["restore", &backup]).await?;
+    diagnosed(&second, &[], &["warning route *.app.test:http/feed/"]).await?;
+    assert_eq!(accepted(&second.api).await?, accepted(&node.api).await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_acceptance_is_refused_while_a_rollback_is_possible() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).args(["--feature-level", "7"])).await?;
+    add_open_paths(&node, &upstream).await?;
+
+    let error = refused(&node, &["doctor", "accept", HOOK]).await?;
+    ensure!(error.contains("feature level 8"), "{error}");
+    assert_eq!(accepted(&node.api).await?, Value::Array(Vec::new()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_accepted_warning_about_a_label_leaves_the_status() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        backends([1]).await?;
+        let mut shop = container("shop", "shop.test", 1);
+        shop["Labels"]["roo.prot"] = "80".into();
+        let daemon = Daemon::start(&context, "docker", State { containers: vec![shop], ..State::default() })?;
+        let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).args(daemon.args())).await?;
+        diagnosed(&node, &[], &["warning label shop"]).await?;
+        ensure!(run(&node, "status").await?.contains("roo.prot"));
+
+        run(&node, "doctor accept label:shop/roo.prot").await?;
+        let printed = run(&node, "status").await? + &run(&node, "doctor --strict").await?;
+        ensure!(!printed.contains("roo.prot"), "{printed}");
+        Ok(())
+    })
+    .await
+}
