@@ -16,13 +16,12 @@ use crate::support::context::roo_bin;
 use crate::support::wait::until;
 
 /// Services with the label at fault and a part of what is said of it.
-const WRONG: [(&str, &str, &str); 6] = [
+const WRONG: [(&str, &str, &str); 5] = [
     ("able", "roo.host", "which service 'good' already has"),
     ("alone", "roo.network", "shares no network with Roo (it is in backnet)"),
     ("refused", "roo.balance", "least-requests"),
     ("typo", "roo.prot", "did you mean 'roo.port'?"),
     ("unlike", "roo.host", "on the containers (labels)"),
-    ("wrong", "roo.port", "the image exposes only the port 80"),
 ];
 
 /// Every manager tells of each fault in its log, its API, its metrics and `roo status`; what is right is served.
@@ -39,7 +38,6 @@ pub async fn what_is_wrong_is_told(fleet: &Fleet) -> Result<()> {
         ("refused", vec!["--label", &host("refused"), "--label", "roo.balance=random"]),
         ("typo", vec!["--label", &host("typo"), "--label", "roo.prot=80"]),
         ("unlike", vec!["--label", &host("unlike"), "--container-label", "roo.host=other.test"]),
-        ("wrong", vec!["--label", &host("wrong"), "--label", "roo.port=81"]),
     ] {
         deploy::origin(manager, name, &[&plain[..], &labels].concat()).await?;
     }
@@ -54,7 +52,7 @@ pub async fn what_is_wrong_is_told(fleet: &Fleet) -> Result<()> {
     }
     a_file_is_checked_with_its_image(manager).await?;
     // `good` goes after the one that wants its host.
-    for name in ["able", "good", "refused", "typo", "unlike", "wrong", "alone"] {
+    for name in ["able", "good", "refused", "typo", "unlike", "alone"] {
         deploy::remove(fleet, name).await?;
     }
     try_join_all(fleet.nodes().iter().map(|node| rejects(node, 0))).await.map(drop)
@@ -105,7 +103,7 @@ async fn rejects(node: &Engine, count: usize) -> Result<()> {
     .await
 }
 
-/// Before anything is deployed, `roo check` says the same of a port, if an engine has the image.
+/// Before anything is deployed, `roo check` warns of a port that the image does not expose, if an engine has the image.
 async fn a_file_is_checked_with_its_image(engine: &Engine) -> Result<()> {
     let file = engine.path("checked.yml");
     let labels = "{roo.host: shop.test, roo.port: 81}";

@@ -5,14 +5,14 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 
 use super::application::{Application, FROZEN};
-use super::{has_state, route, start, visit};
-use crate::docker::daemon::{Daemon, State, container, isolated};
+use super::{FEW_CONNECTIONS, findings, has_state, route, shows, start, visit};
+use crate::docker::daemon::{Daemon, State, backends, container, isolated};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::ports::free_address;
 use crate::support::process::Process;
 use crate::support::wait::until;
-use crate::support::{Result, ensure};
+use crate::support::{Result, cli, ensure};
 
 fn openssl(context: &Context, arguments: &str) -> Command {
     let mut command = Command::new("openssl");
@@ -75,6 +75,27 @@ async fn a_container_is_told_to_listen_on_all_addresses() -> Result<()> {
         let daemon = Daemon::start(&context, "docker", state)?;
         let node = start(Start::new(&context, "node").args(daemon.args())).await?;
         has_state(&node, "shop.test:http", "down", "listen on 0.0.0.0").await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_port_that_the_image_does_not_expose_is_named_only_when_it_refuses() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        backends([1]).await?;
+        let mut containers = vec![container("works", "works.test", 1), container("refuses", "refuses.test", 2)];
+        containers.iter_mut().for_each(|one| one["Ports"] = json!([{ "PrivatePort": 81, "Type": "tcp" }]));
+        let daemon = Daemon::start(&context, "docker", State { containers, is_worker: true, ..State::default() })?;
+        let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).args(daemon.args())).await?;
+
+        has_state(&node, "refuses.test:http", "down", "(Connection refused); the image exposes only the port 81")
+            .await?;
+        assert_eq!(visit(&node, "works.test", "/").await?, 200);
+        shows(&node.api, "/roo/v1/attention", |found| findings(found) == ["error instances refuses.test:http"]).await?;
+        let said = cli::ok(&node, &["status"]).await? + &node.process.output();
+        ensure!(!said.contains("routes to port"), "{said}");
+        Ok(())
     })
     .await
 }

@@ -213,7 +213,7 @@ impl SwarmState {
     /// The labels that are not followed, or not as they stand, each behind its service: as often as there is something to tell.
     pub(crate) fn rejected(&self) -> Vec<(String, String)> {
         let (services, containers) = (self.snapshots.borrow().clone(), self.containers.borrow().clone());
-        let problems = services.problems.iter().chain(&containers.problems);
+        let problems = services.problems.iter().chain(&containers.problems).filter(|it| it.exposed_ports().is_none());
         let problems = problems.map(|problem| (problem.service.clone(), problem.label.clone()));
         let (of_services, of_containers) = (self.conflicts.borrow().clone(), self.plain_conflicts.borrow().clone());
         let conflicts = of_services.into_iter().chain(of_containers);

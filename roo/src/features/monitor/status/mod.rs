@@ -264,6 +264,13 @@ impl Statuses {
         facts.is_sleeping = services.iter().all(|service| self.scale_state(service) == Some("sleeping"));
         facts.is_waking = services.iter().any(|service| self.scale_state(service) == Some("waking"));
 
+        if let Some(error) = facts.seen.instance_error.as_mut().filter(|it| it.cause.ends_with("(Connection refused)"))
+            && let [service] = &services[..]
+            && let Some(exposed) = self.docker.exposed_ports_of(service).filter(|_| self.shows_services)
+        {
+            error.cause += &format!("; {exposed}");
+        }
+
         let is_affected = self.shows_services && self.docker.affected_rules.contains(&facts.rule);
         if is_affected && services.iter().all(|service| self.outage_of(service).is_some()) {
             facts.outage = self.outage_of(&services[0]).map(|outage| ServiceOutage {
