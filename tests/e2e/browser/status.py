@@ -102,6 +102,26 @@ def problems_need_attention_and_leave_room_for_charts(page):
     page.set_viewport_size({"width": 1280, "height": 720})
 
 
+def a_warning_is_accepted_with_a_reason_and_can_return(page):
+    finding = "route-policy:staging/staging.example"
+    NODE.call("PUT", "/roo/v1/policies/staging", {"hosts": ["staging.example"], "hsts": True})
+    go(page, "/overview?findings=all")
+    button(page, f"Accept {finding}").click()
+    page.get_by_label("Reason (optional)").fill(HOSTILE)
+    button(page.get_by_role("dialog"), "Accept").click()
+    expect(card(page, "Needs attention")).not_to_contain_text("staging.example")
+
+    go(page, "/nodes")
+    expect_text_only(page, card(page, "Accepted findings"))
+    screenshot(page, "accepted")
+    button(page, f"Unaccept {finding}").click()
+    button(page.get_by_role("dialog"), "Unaccept").click()
+    expect(card(page, "Accepted findings")).to_have_count(0)
+    go(page, "/overview?findings=all")
+    expect(card(page, "Needs attention")).to_contain_text("staging.example")
+    NODE.call("DELETE", "/roo/v1/policies/staging?force=true")
+
+
 def nodes_show_name_version_and_traffic(page):
     (node,) = NODE.call("GET", "/roo/v1/nodes")
     go(page, "/nodes")
@@ -167,6 +187,7 @@ run(
     the_list_is_filtered_and_sorted_by_its_url,
     a_route_page_has_the_cause_and_the_fix,
     problems_need_attention_and_leave_room_for_charts,
+    a_warning_is_accepted_with_a_reason_and_can_return,
     nodes_show_name_version_and_traffic,
     the_charts_of_a_new_node_begin_at_its_start,
     long_ranges_mark_changes_problems_and_gaps,

@@ -48,6 +48,15 @@ declare namespace Api {
     subject: string | null;
     message: string;
     fix: string;
+    id?: string;
+  }
+
+  interface Acceptance {
+    id: string;
+    message: string;
+    reason: string;
+    by: string;
+    since: string;
   }
 
   interface Checks {

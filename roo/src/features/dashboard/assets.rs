@@ -27,6 +27,7 @@ macro_rules! assets {
 assets! {
     "index.html",
     "app.js",
+    "components/accepted.js",
     "components/basics.js",
     "components/cache.js",
     "components/charts.js",

@@ -5,6 +5,7 @@ import { capitalized, clock, count, day } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { href, param } from "../lib/router.js";
 import { useTrafficHistory } from "../lib/timeline.js";
+import { acceptButton } from "./accepted.js";
 import { card, prose } from "./basics.js";
 import { icon } from "./icons.js";
 
@@ -43,8 +44,12 @@ export function pageOf({ check, subject }) {
   return undefined;
 }
 
-/** @param {Api.Finding[]} findings @param {number} omitted how many more there are */
-export function findingList(findings, omitted = 0) {
+/**
+ * @param {Api.Finding[]} findings
+ * @param {number} omitted how many more there are
+ * @param {() => unknown} [onAccepted] for a list that does not refresh by itself
+ */
+export function findingList(findings, omitted = 0, onAccepted) {
   const item = (/** @type {Api.Finding} */ finding) => {
     const link = pageOf(finding)?.link;
     return h(
@@ -52,6 +57,7 @@ export function findingList(findings, omitted = 0) {
       { class: finding.severity },
       h("span", { role: "img", "aria-label": finding.severity }, icon(finding.severity)),
       h("div", h("p", prose(sentence(finding))), h("p.hint", prose(capitalized(finding.fix)))),
+      acceptButton(finding, onAccepted),
       link && link !== location.hash && h("a.button", { href: link }, "View"),
     );
   };

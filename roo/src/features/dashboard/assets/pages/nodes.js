@@ -1,5 +1,6 @@
 // The members of the cluster, facts about this node, and the doctor.
 
+import { acceptedCard } from "../components/accepted.js";
 import { button, card, empty, facts, loaded, pageHeader, prose, status, tag, time } from "../components/basics.js";
 import { findingList, pageOf, useAttention } from "../components/findings.js";
 import { table } from "../components/table.js";
@@ -52,6 +53,7 @@ export function nodesPage() {
     pageHeader("Nodes", nodes.data && quorum(nodes.data)),
     findings?.length ? card("Needs attention", findingList(findings)) : null,
     h("div.card", loaded(nodes, nodeTable)),
+    acceptedCard(() => doctor && runDoctor()),
     h(
       "div.columns",
       card("Doctor", doctorReport(), run),
@@ -145,7 +147,7 @@ function doctorReport() {
     const summary = (/** @type {string} */ check, /** @type {string} */ text) => {
       const own = findings.filter((finding) => finding.check === check);
       if (!own.length) return h("span.muted", prose(text));
-      return h("details", { open: own.length <= FINDINGS_OPEN }, h("summary", text), findingList(own));
+      return h("details", { open: own.length <= FINDINGS_OPEN }, h("summary", text), findingList(own, 0, runDoctor));
     };
     const rank = (/** @type {{status: string}} */ row) => ["warning", "error"].indexOf(row.status);
     return [
