@@ -34,6 +34,26 @@ async fn all_at_once() -> Result<()> {
     every_node_reads_what_any_node_writes(&nodes).await
 }
 
+/// Swarm lists a task only once it is healthy.
+#[tokio::test]
+async fn a_name_that_has_no_address_yet_is_no_warning_and_no_log_line_has_two_levels() -> Result<()> {
+    let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
+    let addresses = free_addresses_on_one_port(1)?;
+    let node = plan(&context, &addresses, &dns)?[0].spawn().await?;
+    let logs = async |text: &str| {
+        until(text, async || node.process.output().contains(text).then_some(()).context("it is not logged")).await
+    };
+
+    logs("has no address yet").await?;
+    dns.set(v4(&addresses));
+    logs("enabled the features of this level").await?;
+
+    let log = node.process.output();
+    ensure!(!log.contains("cannot resolve"), "{log}");
+    ensure!(log.lines().all(|line| line.matches("\"level\":").count() <= 1), "{log}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_others_join_one_that_founded_long_before_the_name_showed_them() -> Result<()> {
     for order in [[0, 1, 2], [2, 0, 1]] {

@@ -97,11 +97,17 @@ async fn failing_expiring_and_expired_certificates_are_listed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_store_near_its_quota_is_listed() -> Result<()> {
-    let context = Context::new();
-    let node = start(Start::new(&context, "node").args(["--store-bytes", "16777216"])).await?;
+async fn a_store_near_its_quota_is_listed_and_a_full_one_notifies() -> Result<()> {
+    let (context, (server, inbox)) = (Context::new(), super::notify::webhook().await?);
+    let flags = ["--store-bytes", "16777216", "--notify", &server.url(), "--notify-after", "1s"];
+    let node = start(Start::new(&context, "node").args(flags)).await?;
     for number in 0..30 {
         node.api.put(&format!("large/{number}"), vec![b'x'; 512 << 10]).await?;
     }
-    shows(&node.api, PATH, |found| findings(found) == ["warning store"]).await.map(drop)
+    shows(&node.api, PATH, |found| findings(found) == ["warning store"]).await?;
+
+    for number in 30..32 {
+        node.api.put(&format!("large/{number}"), vec![b'x'; 512 << 10]).await?;
+    }
+    inbox.ends_with("store", "firing").await
 }

@@ -86,3 +86,18 @@ async fn only_an_import_has_no_warning_about_an_open_rule_below_a_protected_one(
     })
     .await
 }
+
+#[tokio::test]
+async fn it_prints_an_error_that_none_of_its_other_lines_shows() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    std::fs::remove_dir_all(context.path("node"))?;
+
+    until("the status names the deleted data directory", async || {
+        let status = cli::ok(&node, &["status"]).await?;
+        let errors: Vec<_> = status.lines().filter(|line| line.starts_with("error:")).collect();
+        ensure!(errors.len() == 1 && errors[0].contains("was deleted") && errors[0].contains("roo backup"), "{status}");
+        Ok(())
+    })
+    .await
+}
