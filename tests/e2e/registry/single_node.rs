@@ -6,7 +6,7 @@ use http::Method;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::process::Command;
 
-use super::{Agent, Client};
+use super::{Agent, Client, scoped};
 use crate::docker::daemon::isolated;
 use crate::lobby::dns::{listener, wait_for_records};
 use crate::support::api::Api;
@@ -77,6 +77,18 @@ async fn only_callers_on_loopback_get_the_loopback_address() -> Result<()> {
         let local_agent = Agent::start(&context, "near", &["--join", &node.api.address.to_string()]).await?;
         wait_for_address(&local_agent.api, &paths[1..], "127.0.0.1").await?;
         wait_for_address(&from_elsewhere(&local_agent.api).await?, &paths[1..], MACHINE).await?;
+
+        // A proxy in front of the API connects over loopback, but its client may be anywhere.
+        let token = "the-token-of-this-agent";
+        let join = node.api.address.to_string();
+        let locked_agent = Agent::start(&context, "locked", &["--join", &join, "--listen-token", token]).await?;
+        let of_agent = Api { token: Some(token.to_owned()), ..locked_agent.api.clone() };
+        for api in [scoped(&node.api, "prometheus", &[""]).await?, of_agent] {
+            wait_for_address(&api, &["/roo/v1/sd/prometheus"], "127.0.0.1").await?;
+            let forwarded = [("x-forwarded-for", "10.0.1.2")];
+            let targets = api.call_with(Method::GET, "/roo/v1/sd/prometheus", &forwarded, "").await?.text();
+            ensure!(targets.contains(MACHINE) && !targets.contains("127.0.0.1"), "{targets}");
+        }
 
         let mut local_subscriber = Client::open(&node.api, "/etcd/monitor?monitor=imap").await?;
         let mut remote_subscriber = Client::open(&remote, "/etcd/monitor?monitor=imap").await?;

@@ -54,7 +54,8 @@ impl Policy {
     pub(crate) fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Rights, ApiError> {
         match bearer(headers) {
             Some(given) => {
-                self.authenticate(peer, given).map(|rights| Rights { token: Some(Token::new(given)), ..rights })
+                let rights = self.authenticate(peer, given)?;
+                Ok(Rights { token: Some(Token::new(given)), is_forwarded: is_forwarded(headers), ..rights })
             }
             None => anonymous(peer, headers, self.enforced),
         }
@@ -155,7 +156,7 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Whether a proxy passed the request on: then the address of the peer tells nothing about the client.
-fn is_forwarded(headers: &HeaderMap) -> bool {
+pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
     const NAMES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
     headers.keys().any(|name| NAMES.contains(&name.as_str()))
 }

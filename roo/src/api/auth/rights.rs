@@ -76,6 +76,8 @@ pub(crate) struct Rights {
     pub(crate) who: Arc<str>,
     /// Where the request came from.
     pub(crate) address: Option<IpAddr>,
+    /// Whether a proxy has passed the request on, so that `address` is the proxy's.
+    pub(crate) is_forwarded: bool,
     /// The dashboard session, if the request has one.
     pub(crate) session: Option<Arc<Session>>,
     /// The bearer token, if the request has one.
@@ -113,6 +115,7 @@ impl Rights {
         Self {
             who: who.into(),
             address: None,
+            is_forwarded: false,
             session: None,
             token: None,
             limits_lists: false,
@@ -145,8 +148,12 @@ impl Rights {
         Self { lack: Lack::AgentToken, ..self }
     }
 
-    /// Where the request came from; loopback for the node's own calls.
+    /// Where the request came from; loopback for the node's own calls. The client of a proxy may be on any machine, so
+    /// its address is the unspecified one.
     pub(crate) fn caller(&self) -> IpAddr {
+        if self.is_forwarded {
+            return Ipv4Addr::UNSPECIFIED.into();
+        }
         self.address.unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 

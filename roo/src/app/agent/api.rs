@@ -109,6 +109,7 @@ async fn identified(
     }
     rights.who = "agent".into();
     rights.address = request.extensions().get::<Client>().map(|client| client.peer.ip().to_canonical());
+    rights.is_forwarded = auth::is_forwarded(request.headers());
     request.extensions_mut().insert(rights);
     read_timeout::in_time(request, |request| next.run(request)).await
 }
