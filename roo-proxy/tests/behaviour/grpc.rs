@@ -1,5 +1,7 @@
 //! gRPC through the proxy, at the level of its frames (github.com/grpc/grpc: `PROTOCOL-HTTP2.md`).
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -203,6 +205,50 @@ async fn an_open_call_without_response_headers_has_the_tunnel_timeout() {
         assert_eq!(found, error, "{method} on {route}");
     });
     futures_util::future::join_all(calls).await;
+}
+
+/// It freezes at its first call. As a stopped process, it then reads nothing, while new connections still open.
+async fn service_that_freezes() -> Upstream {
+    let is_frozen = Arc::new(AtomicBool::new(false));
+    Upstream::listen(move |socket| {
+        let is_frozen = is_frozen.clone();
+        async move {
+            if is_frozen.load(Ordering::SeqCst) {
+                return std::future::pending().await;
+            }
+            let Ok(mut connection) = h2::server::handshake(socket).await else { return };
+            if let Some(Ok(_call)) = connection.accept().await {
+                is_frozen.store(true, Ordering::SeqCst);
+                std::future::pending::<()>().await;
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_frozen_server_is_avoided_although_its_open_call_has_the_tunnel_timeout() {
+    let (frozen, healthy) = (service_that_freezes().await, service().await);
+    // An unanswered ping ends the connection after twice this time. The tunnel timeout stays at an hour.
+    let timeouts = Timeouts { connect: Duration::from_secs(1), ..Timeouts::default() };
+    let bench = Bench::with(Config { timeouts, ..Config::default() });
+    bench.routes(&[("grpc.test:https", json!({"to": [frozen.h2c(), healthy.h2c()]}).to_string())]);
+    let mut client = bench.https2("grpc.test").await;
+
+    let mut failed_calls = 0;
+    for _ in 0..8 {
+        let (sender, body) = streamed();
+        sender.send(Frame::data(message("hello"))).await.unwrap();
+        let response = tokio::time::timeout(SOON, client.send_request(call("Chat").map(|_| body))).await;
+        let response = response.expect("the open call waits for the frozen server").unwrap();
+        drop(sender);
+        if response.headers().contains_key("roo-error") {
+            failed_calls += 1;
+        } else {
+            assert_eq!(rest(response).await.0, ["you said hello"]);
+        }
+    }
+    assert_eq!(failed_calls, 1);
 }
 
 #[tokio::test]
