@@ -8,11 +8,9 @@ use crate::watched::PATIENCE;
 
 /// Whether the engine manages a swarm is none of this test's business: that it is understood is.
 #[tokio::test]
+#[ignore = "set ROO_TEST_DOCKER_HOST to a Docker daemon, and pass --ignored"]
 async fn the_real_engine_is_understood() {
-    let Ok(host) = std::env::var("ROO_TEST_DOCKER_HOST") else {
-        eprintln!("skipped: ROO_TEST_DOCKER_HOST is not set");
-        return;
-    };
+    let host = std::env::var("ROO_TEST_DOCKER_HOST").expect("ROO_TEST_DOCKER_HOST names the daemon");
     let shutdown = CancellationToken::new();
     let mut watcher = roo_docker::watch(Config { host: Some(host), ..Config::default() }, shutdown.clone());
     let heard = timeout(PATIENCE, watcher.snapshots.wait_for(|snapshot| snapshot.state != State::Connecting));
@@ -20,9 +18,6 @@ async fn the_real_engine_is_understood() {
     match &snapshot.state {
         State::Watching => assert!(snapshot.synced_at.is_some()),
         State::NotManager { message } => assert!(message.contains("swarm"), "{message}"),
-        State::Unreachable { error } if error.contains("ermission denied") => {
-            eprintln!("skipped: this user may not ask the engine");
-        }
         other => panic!("{other:?}"),
     }
     shutdown.cancel();

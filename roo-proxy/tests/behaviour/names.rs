@@ -143,10 +143,6 @@ async fn a_name_that_is_no_service_is_asked_for_itself() {
 
 #[tokio::test]
 async fn localhost_means_both_families() {
-    if std::net::TcpListener::bind("[::1]:0").is_err() {
-        eprintln!("not checked: this machine has no IPv6 loopback");
-        return;
-    }
     let upstream = Upstream::echo_at("[::1]:0".parse().unwrap(), "six").await;
     let bench = Bench::start();
     bench.routes(&[("shop.test:http", format!("http://localhost:{}", upstream.address.port()))]);
