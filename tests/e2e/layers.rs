@@ -31,6 +31,16 @@ fn no_module_imports_a_higher_layer() {
 }
 
 #[test]
+fn the_architecture_page_lists_the_layers_of_each_crate() {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let page = read(&repository.join("ARCHITECTURE.md"));
+    for root in ROOTS {
+        let cell = format!("| {} |", layers(&read(&repository.join(root))).join(", "));
+        assert!(page.contains(&cell), "ARCHITECTURE.md lacks the layers of {root}: {cell}");
+    }
+}
+
+#[test]
 fn a_feature_is_imported_only_by_later_features_and_by_the_wiring() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../roo/src");
     let list = product_code(&read(&source.join("features/mod.rs")));
