@@ -89,8 +89,8 @@ released() {
 
 # The package under systemd and the image on a current Docker, each upgraded from the last release.
 shipped() {
-  local old=$PWD/target/released/70af5936
-  build_release 70af5936 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
+  local old=$PWD/target/released/590d6b23
+  build_release 590d6b23 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.

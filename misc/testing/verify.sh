@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.." || exit
 . misc/parts.sh
 
 # The last release, whose public items must still exist.
-readonly released=70af5936
+readonly released=590d6b23
 readonly libraries=(roo_kv roo_proxy roo_acme roo_docker roo_import roo_discovery)
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target} PATH=$PATH:$HOME/.cache/roo/tools/cargo-deny/bin
 
