@@ -44,7 +44,7 @@ pub(super) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
         Command::Accepted => {
             let list: Response<AcceptanceList> = client.get(PATH).await?;
             client.print(&list, |list| {
-                let rows = list.accepted.iter().map(|it| cells![it.id, it.by, it.since, it.reason].into());
+                let rows = list.accepted.iter().map(|it| cells![it.id, it.by, it.since, it.reason]);
                 output::table(&["ID", "BY", "SINCE", "REASON"], &Vec::from_iter(rows));
             });
             Ok(())
