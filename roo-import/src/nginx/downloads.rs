@@ -8,7 +8,7 @@ use super::syntax::{Directive, named};
 use super::{State, directives};
 use crate::{is_listed, quoted, rule};
 
-const FIELD: &str = "accel_redirect";
+pub(super) const FIELD: &str = "accel_redirect";
 
 /// These only change the headers of a download.
 const FOR_HEADERS: &str = "add_header more_set_headers more_clear_headers expires types default_type charset etag gzip";
@@ -54,7 +54,8 @@ impl<'a> State<'a> {
         let (modifier, path) = modifier_and_path(location);
         let is_translated = self.blocks.len() == 1 && self.download_directory().is_some();
         // The front script of a PHP application is the target of its `try_files`.
-        let has_other_purpose = path.contains("php")
+        let is_script = path.contains(if modifier.starts_with('~') { "php" } else { ".php" });
+        let has_other_purpose = is_script
             || modifier == "="
                 && (!has_pass_outside(&self.server.block, location)
                     || path.ends_with("/index.html")

@@ -11,6 +11,7 @@ mod lookup;
 mod php;
 mod proxy;
 mod script;
+mod served_downloads;
 mod servers;
 mod subrequest;
 mod syntax;
@@ -75,7 +76,9 @@ pub fn convert_nginx(
         );
     }
 
-    output::write(&context, Proxy::Nginx, &servers::sites(&context, &http)?, php::is_used(&http.servers))
+    let mut sites = servers::sites(&context, &http)?;
+    served_downloads::leave_out(&context, &mut sites)?;
+    output::write(&context, Proxy::Nginx, &sites, php::is_used(&http.servers))
 }
 
 /// The `http` block.

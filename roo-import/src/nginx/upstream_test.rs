@@ -93,6 +93,28 @@ fn an_internal_location_that_does_more_is_reported_and_gives_no_download() {
 }
 
 #[test]
+fn an_internal_directory_gives_no_download_if_that_would_hide_public_files() {
+    let internal = "location /p/ { internal; alias /srv/media/p/; }";
+    let other_site = "server { listen 443 ssl; server_name other.test; root /srv; }";
+    for (http, body, is_public) in [
+        (other_site, "", true),
+        ("", "location /media/ { root /srv; }", true),
+        ("", "location /files/ { alias /srv/media/; }", true),
+        ("", r"location ~ \.png$ { root /srv/media; }", true),
+        ("", "location /a/ { root /srv/media; error_page 404 /p/404.html; }", true),
+        ("", "location /static/ { root /srv; }", false),
+        ("", "location /static/ { alias /srv/media/static/; }", false),
+        ("", "location /files/ { alias /srv/media/; } location /files/p/ { return 404; }", false),
+        ("", "location /files/ { alias /srv/media/p/; }", false),
+    ] {
+        let import = site(http, &format!("server_name shop.test; {internal} {body} {APP}"));
+        let is_reported = specific(&import, "shop.test").iter().any(|it| it.contains("also serves files of"));
+        let is_translated = import.document.to_string().contains("accel_redirect");
+        assert_eq!((is_reported, is_translated), (is_public, !is_public), "{http}{body}: {import:?}");
+    }
+}
+
+#[test]
 fn an_exact_internal_location_that_the_configuration_uses_itself_is_not_reported() {
     for body in [
         "error_page 500 /50x.html; location = /50x.html { internal; root /srv; }",
