@@ -28,7 +28,6 @@ pub(super) enum Proxy {
 
 // These cannot be read from the rules of one site.
 pub(super) const NO_RESPONSE: &str = "Roo answers 403 where the original closes the connection";
-pub(super) const WILDCARD: &str = "a wildcard covers one label; add deeper names to `server_name`";
 pub(super) const HTTPS_REDIRECT: &str = "the redirect to HTTPS has status 308 instead of 301";
 pub(super) const LOCATION: &str = "the upstream's own address in `Location` is also replaced where nginx leaves it, as outside the path of `proxy_pass`";
 pub(super) const WEBROOT: &str =

@@ -262,6 +262,7 @@ fn a_difference_that_visitors_notice_is_reported() {
         ("location = /reproxy { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/reproxy` does not work"),
         ("location = /file { internal; alias /srv/file; }", "`X-Accel-Redirect` to `/file` does not work"),
         ("location /s3/ { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/s3/` does not work"),
+        ("location /phpbb/ { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/phpbb/` does not work"),
         ("location /p/ { internal; alias /srv/p/; expires 1d; }", "is left out for downloads"),
         (
             "location /a/ { proxy_pass http://a; proxy_set_header X-Forwarded-Host $the_host/docs; }",
@@ -301,6 +302,21 @@ fn a_difference_that_visitors_notice_is_reported() {
             "{body}: {import:?}"
         );
     }
+}
+
+#[test]
+fn a_wildcard_is_reported_if_roo_loses_its_deeper_names() {
+    for (body, count) in [
+        ("server_name *.shop.test; location / { proxy_pass http://a; }", 1),
+        ("server_name .shop.test; return 301 https://new.test;", 1),
+        ("server_name *.shop.test; return 404;", 0),
+    ] {
+        let import = server(body);
+        let messages = specific(&import, "*.shop.test");
+        assert_eq!(messages.len(), count, "{body}: {import:?}");
+        assert!(messages.iter().all(|it| it.contains("`*.shop.test`, which covers one label")), "{messages:?}");
+    }
+    assert!(specific(&server("server_name .shop.test; return 204;"), "shop.test").is_empty());
 }
 
 #[test]

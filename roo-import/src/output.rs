@@ -83,9 +83,6 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
     for (origin, rules) in sites {
         context.sites.borrow_mut().entry(origin.to_string()).or_default();
         let add_general = |warning: &str| context.for_site(origin, || context.add_to_site(warning));
-        if proxy == Proxy::Nginx && origin.host.starts_with("*.") {
-            add_general(general::WILDCARD);
-        }
         if ports.get(origin.host.as_str()).is_some_and(|all| all.len() > 1 && all.iter().any(|it| !it.is_empty())) {
             add_general(general::OTHER_PORT);
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::syntax::{Directive, named};
 use super::{Http, State, directives, lookup};
 use crate::output::{self, ANY_HOST, GIVE_HOSTS, Origin, Sites};
-use crate::rule::{self, Outcome};
+use crate::rule::{self, Outcome, Rules};
 use crate::{Context, quoted};
 
 /// A server on one port.
@@ -61,7 +61,9 @@ pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Site
             };
             context.spend(0)?;
             used.insert(std::ptr::from_ref(listener.server));
-            sites.insert(origin, rule::or_closed(outcome));
+            let rules = rule::or_closed(outcome);
+            report_wildcard(context, &origin, listener.server, &rules);
+            sites.insert(origin, rules);
         }
     }
 
@@ -98,6 +100,16 @@ fn listeners_by_host<'l, 'a>(
         }
     }
     Ok(by_host)
+}
+
+/// In nginx, `*.shop.example` also covers `a.b.shop.example`. Roo refuses that name, which matters only if the site
+/// serves something.
+fn report_wildcard(context: &Context<'_>, origin: &Origin, server: &Directive, rules: &Rules) {
+    if origin.host.starts_with("*.") && !rules.iter().all(|rule| rule::refuses(&rule.document)) {
+        let wildcard = quoted(&origin.host);
+        let fault = format!("has {wildcard}, which covers one label in Roo; add deeper names to `server_name`");
+        context.for_site(origin, || context.warn(server.fault(fault)));
+    }
 }
 
 /// Reports the servers that no site uses, and those with a name that no route can have.

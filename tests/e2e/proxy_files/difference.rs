@@ -160,7 +160,7 @@ impl Case {
             // The request is for no site, to which Caddy answers 200 without a body.
             return Ok(matches!(got.status, 404 | 421)
                 && is_error
-                && (is_refused || warns("a wildcard covers one label")));
+                && (is_refused || pair.loses_deeper_names(&self.request)));
         }
         if warns("a directory without an index file") && self.has_no_index(pair, expected, got).await? {
             return Ok(true);

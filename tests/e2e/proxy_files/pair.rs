@@ -23,6 +23,9 @@ use crate::support::wait::{PATIENCE, until};
 /// The response headers that the configurations set, or that upstreams send.
 const HEADERS: [&str; 5] = ["cache-control", "content-security-policy", "x-frame-options", "x-internal", "x-site"];
 
+/// From the import's warning about an nginx wildcard.
+const WILDCARD_WARNING: &str = "covers one label in Roo";
+
 const SCRIPT: &str = r#"<?php header("X-Internal: php"); $s = $_SERVER + ["PATH_INFO" => ""];
 $query = rtrim($s["QUERY_STRING"], "&");
 echo "served by FILE as {$s["SCRIPT_NAME"]} info={$s["PATH_INFO"]} query=$query: {$s["REQUEST_URI"]}\n";"#;
@@ -148,7 +151,14 @@ impl Pair {
 
     /// Whether the report lists the site of a request as different or closed.
     pub fn is_reported(&self, request: &Request) -> bool {
-        !self.entries(request, &["differs", "closed"]).is_empty()
+        let entries = self.entries(request, &["differs", "closed"]);
+        // The warning about a wildcard excuses only the requests for deeper names.
+        entries.iter().any(|line| line.starts_with(' ') && !line.contains(WILDCARD_WARNING))
+    }
+
+    /// Whether the report says that Roo does not serve the names below the site of a request.
+    pub fn loses_deeper_names(&self, request: &Request) -> bool {
+        self.entries(request, &["differs", "closed"]).iter().any(|line| line.contains(WILDCARD_WARNING))
     }
 
     /// Whether the report has the site of a request at all.
