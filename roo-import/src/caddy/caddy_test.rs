@@ -358,3 +358,18 @@ fn the_later_upstreams_of_lb_policy_first_become_the_standby() {
         assert!(messages.iter().zip(warning).all(|(message, warning)| message.contains(warning)), "{messages:?}");
     }
 }
+
+#[test]
+fn a_fallback_policy_is_reported_if_it_prefers_an_upstream() {
+    for (policy, fallback, is_reported) in
+        [("cookie", "first", true), ("header", "first", true), ("cookie", "random", false)]
+    {
+        let mut handler = proxy();
+        let selection = json!({ "policy": policy, "field": "X-Team", "fallback": { "policy": fallback } });
+        handler["load_balancing"] = json!({ "selection_policy": selection });
+
+        let import = caddy(&json!([{ "handle": [handler] }]));
+        let is_found = specific(&import, "shop.test").iter().any(|message| message.contains("`fallback` is left out"));
+        assert_eq!(is_found, is_reported, "{selection}: {import:?}");
+    }
+}

@@ -104,6 +104,11 @@ impl State<'_> {
             }
         }
 
+        if !matches!(text(&policy["fallback"]["policy"]), "" | "random" | "random_choose" | "round_robin") {
+            let fault = "is left out, so all upstreams share the new clients; for a backup, use `lb_policy first`";
+            self.site.context.warn(self.site.fault("fallback", fault));
+        }
+
         let active = &handler["health_checks"]["active"];
         let Some(path) = active.get("uri").or(active.get("path")) else { return };
         let status =
