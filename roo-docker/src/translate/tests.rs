@@ -162,6 +162,22 @@ fn a_limit_on_requests_in_flight_is_shared_only_if_traefik_shares_it() {
 }
 
 #[test]
+fn the_lowest_limit_of_two_middlewares_applies_in_either_order() {
+    let by_client = ["low", "high"].map(|name| format!("m.{name}.inflightreq.sourceCriterion.ipStrategy.depth=0"));
+    for (option, criteria, field) in [
+        ("inflightreq.amount", &[][..], "max_in_flight"),
+        ("inflightreq.amount", &by_client[..], "max_in_flight_per_client"),
+        ("buffering.maxRequestBodyBytes", &[][..], "max_body_bytes"),
+    ] {
+        for order in ["r.web.middlewares=low,high", "r.web.middlewares=high,low"] {
+            let limits = [format!("m.low.{option}=2"), format!("m.high.{option}=10")];
+            let lines: Vec<&str> = limits.iter().chain(criteria).map(String::as_str).chain([order]).collect();
+            assert_eq!(site(&lines).0, [format!("https://a.example {field}=2")], "{lines:?}");
+        }
+    }
+}
+
+#[test]
 fn a_rule_that_loses_requests_is_reported() {
     let guard = ["r.web.middlewares=lan", "m.lan.ipallowlist.sourcerange=::1"];
     let directories = "r.web.rule=Host(`a.example`) && PathRegexp(`^/uploads/(.*/)?$`)";

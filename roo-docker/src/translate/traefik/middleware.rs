@@ -274,20 +274,27 @@ fn in_flight_label(options: &mut Options<'_>, effects: &mut Effects) -> Option<&
     Some(if strategy.is_empty() { "limit.in-flight" } else { "max-in-flight-per-client" })
 }
 
+/// Sets the label `name`, unless an earlier middleware has a lower limit: a request must pass both. 0 is no limit.
+fn lower_limit(effects: &mut Effects, name: &str, limit: Option<Label<'_>>) {
+    let Some(limit) = limit.filter(|limit| limit.value != "0") else { return };
+    // An invalid number counts as the lowest, so that the label's own check reports it.
+    let number = |text: &str| text.parse::<u64>().ok();
+    if effects.fields.get(name).is_none_or(|earlier| number(limit.value) < number(earlier)) {
+        effects.set(name, limit.value);
+    }
+}
+
 /// The middlewares whose absence admits nobody.
 fn harmless(all: &All<'_>, kind: &str, options: &mut Options<'_>, effects: &mut Effects) {
-    let above_zero = |label: Option<Label<'_>>| label.map(|label| label.value.to_owned()).filter(|value| value != "0");
-
     match kind {
         "inflightreq" => {
-            let amount = above_zero(options.take("amount"));
-            let name = in_flight_label(options, effects);
-            effects.fields.extend(name.map(str::to_owned).zip(amount));
+            let amount = options.take("amount");
+            if let Some(name) = in_flight_label(options, effects) {
+                lower_limit(effects, name, amount);
+            }
         }
         "buffering" => {
-            effects
-                .fields
-                .extend(above_zero(options.take("maxrequestbodybytes")).map(|n| ("limit.body".to_owned(), n)));
+            lower_limit(effects, "limit.body", options.take("maxrequestbodybytes"));
             // Roo streams bodies.
             options.take_all("mem");
         }
