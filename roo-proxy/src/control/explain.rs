@@ -147,7 +147,7 @@ pub(super) async fn forwarding(shared: &Shared, entry: &Entry) -> Forwarding {
             let is_in_use = !group.has_available() && standby_group.has_available() && !is_asleep(shared, entry);
             let own = views(&entry.upstreams, &group, !is_in_use, Instant::now());
             let others = views(&standby.upstreams, &standby_group, is_in_use, Instant::now());
-            own.into_iter().chain(others.into_iter().map(|view| of_standby(view, is_in_use))).collect()
+            own.into_iter().chain(others.into_iter().map(of_standby)).collect()
         }
     };
 
@@ -169,9 +169,8 @@ fn is_asleep(shared: &Shared, entry: &Entry) -> bool {
     services.any(|service| service.is_held.load(Relaxed) && !service.settings.load().has_failed)
 }
 
-fn of_standby(view: InstanceView, is_in_use: bool) -> InstanceView {
+fn of_standby(view: InstanceView) -> InstanceView {
     InstanceView {
-        percent: if is_in_use { view.percent } else { 0.0 },
         why: if view.why.is_empty() { "standby".to_owned() } else { format!("standby; {}", view.why) },
         ..view
     }
@@ -244,11 +243,11 @@ fn views(upstreams: &Upstreams, group: &Group, is_serving: bool, now: Instant) -
         let before = views.len();
         for member in group.members.iter().filter(|member| Arc::ptr_eq(&member.instance.upstream, upstream)) {
             let chosen = picked.filter(|(picked, _)| std::ptr::eq(*picked, member)).map(|(_, chosen)| chosen);
-            let (state, why) = state(group.balance(upstreams.balance), member, chosen, now);
+            let (state, why) = state(group.balance(upstreams.balance), member, chosen, is_serving, now);
             views.push(InstanceView {
                 destination: upstream.url.to_string(),
                 address: Some(member.instance.address.to_string()),
-                percent: if total > 0.0 { f64::from(member.share) * 100.0 / total } else { 0.0 },
+                percent: if is_serving && total > 0.0 { f64::from(member.share) * 100.0 / total } else { 0.0 },
                 state,
                 why: with_health(why, group, member),
                 requests: member.instance.in_flight(),
@@ -301,7 +300,13 @@ fn with_health(why: String, group: &Group, member: &Member) -> String {
         .join("; ")
 }
 
-fn state(balance: Balance, member: &Member, chosen: Option<Chosen>, now: Instant) -> (InstanceState, String) {
+fn state(
+    balance: Balance,
+    member: &Member,
+    chosen: Option<Chosen>,
+    is_serving: bool,
+    now: Instant,
+) -> (InstanceState, String) {
     let instance = &member.instance;
     if member.stopping && chosen.is_none() {
         return (InstanceState::Stopping, "draining: it finishes its requests in flight".to_owned());
@@ -316,7 +321,8 @@ fn state(balance: Balance, member: &Member, chosen: Option<Chosen>, now: Instant
         let cause = out.cause.map(|cause| format!(" for {}", cause.reason())).unwrap_or_default();
         let times = if out.ejections > 1 { format!(", {} times in a row", out.ejections) } else { String::new() };
         match out.left.as_secs_f64() {
-            0.0 => format!("ejected{cause}{times}; the next request probes it"),
+            0.0 if is_serving => format!("ejected{cause}{times}; the next request probes it"),
+            0.0 => format!("ejected{cause}{times}"),
             left => format!("ejected{cause}{times}, for another {left:.1} s"),
         }
     });

@@ -64,8 +64,8 @@ impl Control {
         let is_down = match entry.upstreams.group().clone() {
             None => entry.upstreams.list.iter().all(has_no_endpoint).then_some(true)?,
             // Renewing the group would keep the DNS refreshes of an idle route running.
-            Some(group) if group.has_names() && failure(&group).is_none() => return None,
-            Some(_) => failure(&renewed(&self.0, entry))?,
+            Some(group) if group.has_names() && failure(entry, &group).is_none() => return None,
+            Some(_) => failure(entry, &renewed(&self.0, entry))?,
         };
         (!self.is_scaled(entry)).then_some(is_down)
     }
@@ -118,13 +118,24 @@ fn is_pending(group: &Group) -> bool {
     group.members.is_empty() && (group.awaits || !group.unanswered().is_empty())
 }
 
+/// Whether the first lookups of `to` or of the standby have ended without an answer, on a route with a standby. On other
+/// routes the failed requests report that, but here the other side serves them.
+pub(super) fn has_failed_lookups(entry: &Entry, group: &Group) -> bool {
+    if entry.standby.is_none() && !entry.is_standby() || group.awaits {
+        return false;
+    }
+    let names = group.unanswered();
+    !names.is_empty() && names.iter().all(|name| !name.is_awaited() && name.addresses().is_none())
+}
+
 /// `None` if all instances are healthy; otherwise whether none is.
-fn failure(group: &Group) -> Option<bool> {
+fn failure(entry: &Entry, group: &Group) -> Option<bool> {
     let fails =
         |member: &&Member| member.takes() && (member.instance.is_out() || member.instance.readiness.fails_probe());
     let failing = group.members.iter().filter(fails).count();
     let is_starting =
         group.members.iter().any(|it| it.is_wanted() && it.instance.is_starting_replacement(Instant::now()));
-    let is_down = group.taking() <= failing && !is_pending(group) && !is_starting;
+    let is_waiting = is_pending(group) && !has_failed_lookups(entry, group);
+    let is_down = group.taking() <= failing && !is_waiting && !is_starting;
     (is_down || failing > 0 || group.members.iter().any(Member::is_unhealthy)).then_some(is_down)
 }

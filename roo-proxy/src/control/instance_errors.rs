@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Control;
+use super::health::has_failed_lookups;
 use crate::route::destination::DestinationHost;
 use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
@@ -49,6 +50,10 @@ fn without_instance(entry: &Entry, group: Option<&Group>, services: &ServiceTabl
         DestinationHost::Name(name) if is_resolved => Some((
             format!("the name {name} has no address"),
             "start the service, or correct the name in the route's destination or in DNS",
+        )),
+        DestinationHost::Name(name) if group.is_some_and(|group| has_failed_lookups(entry, group)) => Some((
+            format!("no DNS server answers for the name {name}"),
+            "start the service, correct the name in the route's destination, or check the node's DNS servers",
         )),
         DestinationHost::Service(name) if services.endpoints(name).is_empty() => Some((
             format!("the service {name} has no instance"),
