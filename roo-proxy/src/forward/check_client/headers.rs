@@ -51,8 +51,10 @@ impl CheckHeaders {
         let mut headers = visit.headers(upstream);
 
         // The server at another port gets no visitors, and may refuse an edit such as `Authorization`. `Host` stays edited.
+        // A forwarding header that the route removes or replaces is left out, because its default is wrong for this application.
         if port.is_some() {
-            headers.others = visit.forwarding_headers(&upstream.destination.authority().to_string());
+            let unedited = visit.forwarding_headers(&upstream.destination.authority().to_string());
+            headers.others.retain(|header| unedited.contains(header));
             headers.set_agent(agent);
         }
         headers.others.retain(|(name, _)| !CLIENT_HEADERS.contains(&name.as_str()));

@@ -308,6 +308,20 @@ async fn a_health_check_of_another_port_has_the_host_of_its_route_and_no_other_e
 }
 
 #[tokio::test]
+async fn a_health_check_of_another_port_lacks_the_forwarding_headers_that_its_route_changes() {
+    let application = nobody().await;
+    let edits = json!({"set": {"X-Forwarded-Port": "8443"}, "remove": ["X-Forwarded-Host"]});
+    let headers = headers_of_check(|management| {
+        let health = json!({"path": "/up", "port": management.address.port()});
+        json!({"to": format!("http://{application}"), "headers": {"request": edits}, "health": health})
+    })
+    .await;
+
+    assert!(!headers.contains_key("x-forwarded-port") && !headers.contains_key("x-forwarded-host"), "{headers:?}");
+    assert_eq!(headers["x-forwarded-proto"], "https");
+}
+
+#[tokio::test]
 async fn the_health_check_of_a_tcp_route_has_no_forwarding_headers() {
     let (sender, mut checks) = tokio::sync::mpsc::unbounded_channel();
     let upstream = Upstream::serve(move |request: Request<Incoming>| {
