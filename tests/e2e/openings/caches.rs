@@ -163,9 +163,12 @@ async fn cdn_cache_needs_a_confirmation_and_explain_gives_the_reason() -> Result
     run(&node, &format!("route set http://app.test auth.basic={ANN}")).await?;
     assert!(explain().await?.contains("is private: the request needs a login"));
 
-    let refused = cli::roo(Some(&node), &["route", "set", "http://app.test", "cdn_cache=true"]).await?;
+    let file = context.path("routes.json");
+    let route = json!({ "to": "127.0.0.1:9", "allow_clients": [LAN], "auth": { "basic": [ANN] }, "cdn_cache": true });
+    std::fs::write(&file, json!({ "routes": { "http://app.test": route } }).to_string())?;
+    let refused = cli::roo(Some(&node), &["apply", "--adopt", &file.to_string_lossy()]).await?;
     assert!(!refused.status.success() && cli::text(&refused).contains("(cdn_cache)"), "{}", cli::text(&refused));
-    run(&node, "route set http://app.test cdn_cache=true --yes").await?;
+    run(&node, &format!("apply --adopt --yes {}", file.display())).await?;
     assert!(explain().await?.contains("is not private: the route has cdn_cache"));
 
     let policy = node.api.call(Method::PUT, "/roo/v1/policies/cdn", r#"{"cdn_cache": true}"#).await?;
