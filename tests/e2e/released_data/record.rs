@@ -52,19 +52,23 @@ async fn write_fixture() -> Result<()> {
     hosts.extend(write_host_settings(&node, "early").await?);
     hosts.extend(write_exceptions(&node, "early").await?);
     write_revocation_lists(&node, "early").await?;
+    write_level_8(&node, "early").await?;
     force_snapshot(&context, &node).await?;
     paths.extend(write_entries(&node, "late").await?);
     hosts.extend(write_applied_set(&context, &node, "late").await?);
     hosts.extend(write_host_settings(&node, "late").await?);
     hosts.extend(write_exceptions(&node, "late").await?);
     write_revocation_lists(&node, "late").await?;
+    write_level_8(&node, "late").await?;
     ok(&node, &["api", "lock"]).await?;
     expected["is_locked"] = true.into();
     for host in hosts {
         let (status, line) = serve(&node, &host).await?;
         expected["served"][host] = json!([status, line]);
     }
-    paths.extend(["sites", "bans", "domains", "pauses", "export?name=early", "export?name=late"].map(str::to_owned));
+    paths.extend(
+        ["sites", "bans", "domains", "pauses", "accepted", "export?name=early", "export?name=late"].map(str::to_owned),
+    );
     paths.extend(
         ["routes", "kvs/com.roo.host:?meta=1", "tokens", "client-certificates", "ca", "policies"].map(str::to_owned),
     );
@@ -265,6 +269,25 @@ async fn write_revocation_lists(node: &Node, name: &str) -> Result<()> {
         "client_tls": { "ca": pki.root(), "crl": lists },
     });
     node.route(&format!("revoked.{name}.test:https"), &route.to_string()).await?;
+    Ok(())
+}
+
+/// Writes a route with the fields of feature level 8, and accepts a finding.
+async fn write_level_8(node: &Node, name: &str) -> Result<()> {
+    let route = json!({
+        "to": "http://127.0.0.1:9",
+        "standby": ["http://127.0.0.2:9", { "url": "http://127.0.0.3:9", "weight": 2 }],
+        "max_in_flight_per_client": 20,
+        "accel_redirect": { "/protected/": "/srv/shop/private" },
+        "cdn_cache": true,
+    });
+    node.route(&format!("downloads.{name}.test:http"), &route.to_string()).await?;
+
+    // The policy's host has no route, which doctor reports.
+    let (policy, host) = (format!("{name}-next"), format!("next.{name}.test"));
+    ok(node, &["policy", "add", &policy, "--hosts", &host, "--allow-client", "127.0.0.0/8"]).await?;
+    let id = format!("route-policy:{policy}/{host}");
+    until("the finding is accepted", async || ok(node, &["doctor", "accept", &id, "--reason", name]).await).await?;
     Ok(())
 }
 
