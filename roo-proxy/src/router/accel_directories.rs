@@ -1,8 +1,10 @@
 //! The directories that the rules of a table name in `accel_redirect`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
+use super::RouteTable;
 use super::rules::Rules;
 use crate::fields::keys;
 
@@ -35,6 +37,14 @@ impl AccelDirectories {
 
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
         ends.filter(|end| *end > parent.len()).any(|end| self.0.contains_key(&path[..end]))
+    }
+}
+
+impl RouteTable {
+    /// Whether `directory` is, or is in, a directory of any rule's `accel_redirect`.
+    pub fn is_accel_directory(&self, directory: &Path) -> bool {
+        let is_named = |path: &Path| path.to_str().is_some_and(|path| self.accel_directories.0.contains_key(path));
+        directory.ancestors().any(is_named)
     }
 }
 

@@ -3,17 +3,18 @@
 use anyhow::Context as _;
 use http::{Method, Response};
 use http_body_util::Full;
+use serde_json::json;
 use tokio::net::TcpStream;
 
 use super::{HOST, roo, start};
-use crate::support::api::{request, send};
+use crate::support::api::{Api, request, send};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::ports::free_address;
 use crate::support::process::find_program;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
-use crate::support::{Result, ensure, nginx};
+use crate::support::{Result, cli, ensure, nginx};
 
 const COMPARED_HEADERS: [&str; 7] = [
     "content-type",
@@ -94,4 +95,37 @@ async fn nginx_sends_the_same_downloads() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test]
+async fn a_scoped_token_cannot_reach_the_directory_by_a_route_or_a_policy() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let downloads = json!({ "/protected/": "/srv/app/private" });
+    node.route("app.test:http", &json!({ "to": "127.0.0.1:9", "accel_redirect": downloads }).to_string()).await?;
+    let shared =
+        node.api.call(Method::PUT, "/roo/v1/policies/p", json!({ "accel_redirect": downloads }).to_string()).await?;
+    assert!(shared.text().contains("a field of routes only"), "{shared:?}");
+
+    let keys = "com.roo.host:ci.test com.roo.policy:ci";
+    let token =
+        cli::ok(&node, &Vec::from_iter(format!("token add ci --read {keys} --write {keys}").split(' '))).await?;
+    let ci = Api { address: node.api.address, token: Some(token.trim().to_owned()) };
+    let (route, policy) = ("/roo/v1/kv/com.roo.host:ci.test:http", "/roo/v1/policies/ci");
+    let beside = json!({ "files": { "root": "/srv/app/private/2027" } });
+    for (method, path, document, status) in [
+        (Method::PUT, route, json!({ "to": "127.0.0.1:9", "accel_redirect": downloads }), 403),
+        (Method::PUT, route, json!({ "to": "file:/srv/app//private/" }), 403),
+        (Method::PUT, route, json!({ "to": "127.0.0.1:9", "files": beside["files"] }), 403),
+        (Method::PUT, policy, beside.clone(), 403),
+        (Method::POST, "/roo/v1/apply", json!({ "routes": { "ci.test:http": "file:/srv/app/private" } }), 403),
+        (Method::POST, "/roo/v1/apply", json!({ "policies": { "ci": beside } }), 403),
+        (Method::PUT, route, json!({ "to": "file:/srv/app/public" }), 200),
+        (Method::PUT, policy, json!({ "files": { "root": "/srv/app/public" } }), 200),
+    ] {
+        let answer = ci.call(method, path, document.to_string()).await?;
+        assert_eq!(answer.status, status, "{document}: {answer:?}");
+        assert!(status == 200 || answer.text().contains("accel_redirect"), "{answer:?}");
+    }
+    Ok(())
 }

@@ -107,6 +107,10 @@ fn forwarding() -> Vec<Field> {
         // No named policy can have it: a policy that makes all sites cacheable must not publish the protected ones.
         row("cdn_cache", Flag, "let [caches in front of Roo](headers.md#caches-in-front-of-roo) keep responses that needed a login or a listed address")
             .since_level(8),
+        // No named policy can have it either: any token could name that policy, and read the files through its own upstream.
+        row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
+            .entry("prefix").value("PREFIX=DIR").admin_only().since_level(8)
+            .example(r#"{"/protected/": "/srv/app/private"}"#).read_by(files::source::root).checked_by(files::accel_redirect::check),
     ]
 }
 
@@ -238,9 +242,6 @@ fn content() -> Vec<Field> {
             .read_by(files::path::page),
         row("files.not_found", Text, "the page that is sent with a 404, if it exists").falls_back_to("/404.html").value("PATH").example("/missing.html")
             .read_by(files::path::page),
-        row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
-            .entry("prefix").value("PREFIX=DIR").merged(Entries).admin_only().since_level(8)
-            .example(r#"{"/protected/": "/srv/app/private"}"#).read_by(files::source::root).checked_by(files::accel_redirect::check),
         row("respond", Object, "answers with a [fixed response](../how-to/static-sites.md#fixed-responses)").short_for("body").limiting().instead_of_to().since_level(3)
             .checked_by(respond::check),
         row("respond.body", Text, "answer every request with this text, of up to 8 KiB")

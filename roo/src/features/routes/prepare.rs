@@ -1,6 +1,7 @@
 //! What every route and named policy goes through before it is stored: from the API, a file or labels.
 
 use std::borrow::Cow;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use roo_kv::{Key, SealError};
@@ -35,6 +36,8 @@ pub(crate) enum Refusal {
     AdminOnly(&'static Field),
     #[error("only an administrator may write the TCP route {0}, since the login of the policy {1} cannot apply to it")]
     AvoidsLogin(Box<RuleKey>, PolicyName),
+    #[error("only an administrator may serve {0:?}, since a route has its files in `accel_redirect`")]
+    PublishesDownloads(PathBuf),
 }
 
 /// Returns the document that the write replaces, with its secrets, or null. `None` skips the checks that need it.
@@ -110,6 +113,21 @@ impl Writer {
     pub(crate) fn check_login(self, table: &RouteTable, rule: &RuleKey) -> Result<(), Refusal> {
         let policy = table.bypassed_login(rule).filter(|_| matches!(self, Self::Scoped { .. }));
         policy.map_or(Ok(()), |policy| Err(Refusal::AvoidsLogin(Box::new(rule.clone()), policy.clone())))
+    }
+
+    /// A scoped token must not give a URL to the files that an application authorises.
+    pub(crate) fn check_directory(self, table: &RouteTable, directory: Option<&Path>) -> Result<(), Refusal> {
+        match directory {
+            Some(directory) if matches!(self, Self::Scoped { .. }) && table.is_accel_directory(directory) => {
+                Err(Refusal::PublishesDownloads(directory.to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// As [`Writer::check_directory`], for a policy's `files.root`.
+    pub(crate) fn check_policy_directory(self, table: &RouteTable, policy: &NamedPolicy) -> Result<(), Refusal> {
+        self.check_directory(table, value::policy_document(policy)["files"]["root"].as_str().map(Path::new))
     }
 
     fn check(self, admin_field: impl FnOnce() -> Option<&'static Field>) -> Result<(), Refusal> {

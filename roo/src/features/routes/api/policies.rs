@@ -142,10 +142,11 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
     let stored =
         || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
-    let policy = prepare::prepare_policy(route_write::writer(&api.store, rights), text.as_bytes(), Some(&stored))
-        .map_err(|refusal| route_write::refused(rights, "bad-policy", refusal))?;
+    let (writer, state) = (route_write::writer(&api.store, rights), api.routes.state());
+    let refused = |refusal| route_write::refused(rights, "bad-policy", refusal);
+    let policy = prepare::prepare_policy(writer, text.as_bytes(), Some(&stored)).map_err(refused)?;
+    writer.check_policy_directory(&state.table, &policy).map_err(refused)?;
     api.require_level(policy.feature_level())?;
-    let state = api.routes.state();
     check_merged_size(&state, name, &policy)?;
     let others = state.policies.iter().filter_map(|(name, stored)| Some((name, stored.parsed.as_ref().ok()?)));
     let all = others.filter(|(other, _)| *other != name).chain([(name, &policy)]);

@@ -58,7 +58,8 @@ pub(super) async fn validate(
     let mut regex_bytes = 0;
     let route = routes::prepare::parse(&value, Some(&stored), &mut regex_bytes)?;
     let writer = writer(&api.store, rights);
-    let prepared = writer.check_login(&state.table, rule).and_then(|()| routes::prepare(writer, rule, route));
+    let allowed = writer.check_login(&state.table, rule).and(writer.check_directory(&state.table, route.directory()));
+    let prepared = allowed.and_then(|()| routes::prepare(writer, rule, route));
     let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
     api.require_level(prepared.level)?;
     new_users.add(&state, rule, &prepared.route)?;
@@ -81,6 +82,9 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
         Refusal::AdminOnly(field) => rights.admin_only(field.path()),
         Refusal::AvoidsLogin(..) => ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string())
             .hint("write an HTTPS route, or ask for the host to be added to the policy's `except`"),
+        Refusal::PublishesDownloads(_) => {
+            ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string()).hint("serve another directory")
+        }
     }
 }
 

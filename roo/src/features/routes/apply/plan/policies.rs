@@ -41,6 +41,7 @@ impl Planner<'_> {
             let Some(action) = self.action(Policy, written, owner, before.as_ref() == Some(policy)) else { continue };
 
             self.check_hosts(name)?;
+            self.input.caller.writer().check_policy_directory(&self.before.table, policy).map_err(Error::Refused)?;
             if let Err(invalid) = routes::check_policy_size(policy, before.as_ref(), users.total(name)) {
                 self.draft.conflicts.push(desired::problem(Policy, written, invalid));
             }

@@ -111,7 +111,9 @@ impl Planner<'_> {
         let (current, state) = (self.input.current, &mut self.after.state);
         let route = &prepared.route;
         let named = &route.settings().policies;
-        self.input.caller.writer().check_login(&state.table, &rule).map_err(Error::Refused)?;
+        let writer = self.input.caller.writer();
+        writer.check_login(&state.table, &rule).map_err(Error::Refused)?;
+        writer.check_directory(&state.table, route.directory()).map_err(Error::Refused)?;
         validate::check_derived_rules(&rule, (&state.table, state.named_by(&rule)), (&state.table, named))
             .map_err(|invalid| Error::Invalid(vec![desired::problem(Route, name, invalid)]))?;
 
