@@ -24,7 +24,7 @@ impl RouteTable {
             let source = name.map(|name| format!(", with those of the policy {name}")).unwrap_or_default();
             let problem = format!("admits nobody, because no client passes all of its client lists{source}");
             let fix = "add the route's clients to each allow list, and remove them from the deny lists";
-            RuleFinding { policy: name.cloned(), ..RuleFinding::new(rule.key(), problem, fix) }
+            RuleFinding { policy: name.cloned(), ..RuleFinding::new(rule.key(), problem, fix).outage() }
         });
         findings.collect()
     }

@@ -27,6 +27,10 @@ pub struct RuleFinding {
     pub is_overlap: bool,
     /// Whether it is about something that has expired.
     pub is_expiry: bool,
+    /// Whether the rule lets clients reach something that another rule or a policy protects.
+    pub is_exposure: bool,
+    /// Whether the rule serves nobody.
+    pub is_outage: bool,
 }
 
 /// A [`RuleFinding`] as one text.
@@ -49,6 +53,8 @@ impl RuleFinding {
             reveals: None,
             is_overlap: false,
             is_expiry: false,
+            is_exposure: false,
+            is_outage: false,
         }
     }
 
@@ -56,6 +62,18 @@ impl RuleFinding {
     #[must_use]
     pub fn caused_by(self, policy: &PolicyName) -> RuleFinding {
         RuleFinding { policy: Some(policy.clone()), ..self }
+    }
+
+    /// Sets [`RuleFinding::is_exposure`].
+    #[must_use]
+    pub fn exposure(self) -> RuleFinding {
+        RuleFinding { is_exposure: true, ..self }
+    }
+
+    /// Sets [`RuleFinding::is_outage`].
+    #[must_use]
+    pub fn outage(self) -> RuleFinding {
+        RuleFinding { is_outage: true, ..self }
     }
 }
 

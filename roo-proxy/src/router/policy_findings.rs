@@ -144,10 +144,9 @@ impl RouteTable {
         let mut all = Vec::new();
         for rule in rules.iter().filter(|rule| rule.settings().closed.is_none()) {
             for own in self.policies.with_hosts.iter() {
-                let problem = self.unused_setting(own, rule);
-                all.extend(
-                    problem.map(|(problem, fix)| RuleFinding::new(rule.key(), problem, fix).caused_by(&own.name)),
-                );
+                let Some((problem, fix)) = self.unused_setting(own, rule) else { continue };
+                let finding = RuleFinding::new(rule.key(), problem, fix).caused_by(&own.name);
+                all.push(if rule.key().transport.is_some() { finding.exposure() } else { finding });
             }
         }
         all

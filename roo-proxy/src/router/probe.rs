@@ -94,7 +94,7 @@ impl RouteTable {
         hidden_rule.is_some_and(shares_upstream).then(|| {
             let problem = format!("hides {path}, but {} serves it at {public}", mount.key());
             let fix = format!("hide that too, with `roo route add '{}{public}' --respond-status 404`", hidden.origin);
-            RuleFinding { reveals: Some(mount.key().clone()), ..RuleFinding::new(hidden, problem, fix) }
+            RuleFinding { reveals: Some(mount.key().clone()), ..RuleFinding::new(hidden, problem, fix).exposure() }
         })
     }
 }

@@ -139,7 +139,7 @@ impl RouteTable {
             } else {
                 return None;
             };
-            Some(RuleFinding::new(key, problem, fix))
+            Some(RuleFinding::new(key, problem, fix).outage())
         };
         keys.filter(|key| host.is_none_or(|host| key.origin.host == *host)).filter_map(warning).collect()
     }

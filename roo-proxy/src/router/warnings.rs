@@ -85,23 +85,20 @@ impl RouteTable {
                     Some(format!("{lack} over HTTP, but {} is protected", other.key()))
                 };
 
-                let mut is_overlap = false;
-                let (problem, fix) = if excluded.contains(&rule.entry.id) {
+                let key = rule.key();
+                let fix = if own.fields().any(is_login) { FIX_WITH_LOGIN } else { FIX };
+                if excluded.contains(&rule.entry.id) {
                     let cause = "another rule of its weighted share restricts access more, or differently";
-                    (Some(format!("gets no requests, because {cause}")), FIX)
+                    warnings.push(RuleFinding::new(key, format!("gets no requests, because {cause}"), FIX).outage());
                 } else if rule.settings().auth.as_ref().is_some_and(|auth| auth.basic.is_some() && auth.jwt.is_some()) {
                     let problem = "admits nobody, because basic auth and JWT both need the Authorization header";
-                    (Some(problem.to_owned()), "remove auth.basic or auth.jwt, or give each a rule of its own")
-                } else {
-                    let fix = if own.fields().any(is_login) { FIX_WITH_LOGIN } else { FIX };
-                    let overlap = protected.iter().find_map(takes);
-                    is_overlap = overlap.is_some();
-                    (overlap.or_else(|| protected_https.iter().find_map(over_http)), fix)
-                };
-
-                warnings.extend(
-                    problem.map(|problem| RuleFinding { is_overlap, ..RuleFinding::new(rule.key(), problem, fix) }),
-                );
+                    let fix = "remove auth.basic or auth.jwt, or give each a rule of its own";
+                    warnings.push(RuleFinding::new(key, problem, fix).outage());
+                } else if let Some(problem) = protected.iter().find_map(takes) {
+                    warnings.push(RuleFinding { is_overlap: true, ..RuleFinding::new(key, problem, fix).exposure() });
+                } else if let Some(problem) = protected_https.iter().find_map(over_http) {
+                    warnings.push(RuleFinding::new(key, problem, fix).exposure());
+                }
             }
         }
         warnings
