@@ -63,6 +63,10 @@ pub(crate) fn unexpected_response() -> Failure {
 pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> Failure {
     let model::Error { error, hint, .. } = serde_json::from_slice(body).unwrap_or_default();
     let text = match (Some(error).filter(|error| !error.is_empty()), hint) {
+        // The node's own hint is for a caller who has typed the path.
+        (Some(error), _) if error.starts_with("there is no /roo/v1/") => {
+            format!("{error}\nthe node may run an older release than this command; upgrade the node")
+        }
         (Some(error), Some(hint)) => format!("{error}\n{hint}"),
         (Some(error), None) => error,
         (None, _) => format!(

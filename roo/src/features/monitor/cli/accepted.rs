@@ -1,5 +1,7 @@
 //! `roo doctor accept`, `accepted` and `unaccept`.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use clap::Subcommand;
 use http::Method;
@@ -49,12 +51,19 @@ pub(super) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
             });
             Ok(())
         }
-        Command::Unaccept { ids } => {
-            for id in ids {
-                let response = client.send(Method::DELETE, &format!("{PATH}/{}", escape(id)), Bytes::new()).await?;
-                client.done(&response, format!("{id} is no longer accepted"))?;
-            }
-            Ok(())
-        }
+        Command::Unaccept { ids } => unaccept(client, ids).await,
     }
+}
+
+async fn unaccept(client: &ClientArgs, ids: &[String]) -> Result<(), Failure> {
+    let list: Response<AcceptanceList> = client.get(PATH).await?;
+    let mut ids = Vec::from_iter(BTreeSet::from_iter(ids.iter().map(String::as_str)));
+    // An unknown ID goes first, so that the node's error comes before any change.
+    ids.sort_by_key(|id| list.accepted.iter().any(|acceptance| acceptance.id == *id));
+
+    let mut response = Bytes::new();
+    for id in &ids {
+        response = client.send(Method::DELETE, &format!("{PATH}/{}", escape(id)), Bytes::new()).await?;
+    }
+    client.done(&response, format!("no longer accepted: {}", ids.join(", ")))
 }
