@@ -179,6 +179,7 @@ async fn a_cluster_changes_its_secret_while_it_is_written_to() -> Result<()> {
     let outdated = newcomer(SECRET, "outdated").spawn().await?;
     until("a node with the former secret is refused", async || {
         let output = outdated.process.output();
+        ensure!(output.contains("normal while a new node on Swarm waits for the secret"), "{}", tail(&output));
         ensure!(output.contains("did not prove that it knows this node's secret"), "{}", tail(&output));
         Ok(())
     })

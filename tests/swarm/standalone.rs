@@ -40,9 +40,11 @@ async fn ipv6_clients_get_no_private_address(node: &Engine) -> Result<()> {
     step("ports are published on IPv4 only, or the doctor warns");
     ensure!(!sh(node, "docker port roo").await?.contains("::"));
     let options =
-        "-p '[::1]:81:80' -v /var/run/docker.sock:/var/run/docker.sock -e ROO_SWARM=true -e ROO_ACME_DIRECTORY=off";
+        "-p '[::]:81:80' -v /var/run/docker.sock:/var/run/docker.sock -e ROO_SWARM=true -e ROO_ACME_DIRECTORY=off";
     sh(node, &format!("docker run -d --name dual {options} {ROO}")).await?;
     until("the doctor warns", async || {
+        // Without a visitor, only a list that covers the gateway causes a finding.
+        sh(node, "docker exec dual roo route add http://lan.test --respond hello --allow-client 172.16.0.0/12").await?;
         let printed = sh(node, "docker exec dual roo doctor --skip dns 2>&1 || true").await?;
         ensure!(printed.contains("enable_ipv6"), "{printed}");
         Ok(())
