@@ -96,6 +96,7 @@ async fn an_api_that_the_network_can_write_to_is_found() -> Result<()> {
         open.api.put("written-by", "anybody").await?;
         let found = diagnosed(&open, &[], &[&format!("warning api {}", id(&open).await?)]).await?;
         ensure!(advice(&found, "api").contains("roo api lock"), "{found}");
+        assert_eq!(found["findings"][0]["id"], format!("api-open:{}", id(&open).await?));
 
         let mut secured = start(attached(&context, 2).args(["--token", "a-token-for-this-test"])).await?;
         secured.api.token = Some("a-token-for-this-test".to_owned());

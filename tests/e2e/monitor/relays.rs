@@ -242,10 +242,13 @@ async fn compose_must_publish_the_ports_of_routes() -> Result<()> {
         ensure!(advice(&found, "port").contains("0.0.0.0:8000:8000/tcp"), "{found}");
         ensure!(advice(&found, "port").contains("write 127.0.0.1"), "{found}");
 
-        run(&node, "doctor accept port:8000").await?;
+        run(&node, "doctor accept port:8000/tcp").await?;
         diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8001"]).await?;
         let status = run(&node, "status").await?;
         ensure!(status.contains("port 8001/udp") && !status.contains("port 8000/tcp"), "{status}");
+
+        run(&node, "route add *:8000:udp 127.0.0.1:9").await?;
+        diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8000", "warning port 0.0.0.0:8001"]).await?;
         Ok(())
     })
     .await

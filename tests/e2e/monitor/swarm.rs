@@ -56,7 +56,8 @@ async fn published_ports_label_problems_and_a_broken_daemon_are_found() -> Resul
         let found = diagnosed(&node, &skip, &["warning ingress", &format!("error api {}", id(&node).await?)]).await?;
         ensure!(advice(&found, "ingress").contains("mode: host"), "{found}");
         daemon.change(|state| publish(state, &[(80, "host"), (6299, "host")]));
-        diagnosed(&node, &skip, &[&format!("warning api {}", id(&node).await?)]).await?;
+        let found = diagnosed(&node, &skip, &[&format!("warning api {}", id(&node).await?)]).await?;
+        assert_eq!(found["findings"][0]["id"], format!("api-published:{}", id(&node).await?));
 
         daemon.change(|state| {
             publish(state, &[(80, "host")]);

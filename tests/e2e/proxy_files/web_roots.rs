@@ -50,6 +50,9 @@ async fn links_out_of_the_roots_and_denied_directories_are_named() -> Result<()>
     check(&roo.run("apply shop.yml", 0).await?)?;
     let doctor = async || Ok::<_, anyhow::Error>(node.api.call(http::Method::GET, DOCTOR, "").await?.text());
     check(&doctor().await?)?;
+    roo.run("doctor accept route-link:shop.test:http", 0).await?;
+    let report = doctor().await?;
+    ensure!(report.contains("route-files:shop.test:http") && !report.contains("--file-roots"), "{report}");
 
     roo.run(&format!("route add {}", hide.replace('\'', "")), 0).await?;
     expect(&node, "shop.test/paid%20books/2020/a.pdf", None, 404).await?;

@@ -6,6 +6,7 @@ use roo_kv::{ReadLevel, Scan, Store};
 
 use super::finding::{Finding, Severity};
 use super::model::accepted::Acceptance;
+use crate::features::discovery::model::LabelProblem;
 use crate::store::keys;
 
 /// The acceptances that this node has, by ID. Reading them needs no quorum.
@@ -33,19 +34,16 @@ impl Acceptances {
     }
 
     /// The acceptance of a warning does not cover an error with the same ID.
-    fn covering(&self, id: &str, severity: Severity) -> Option<&Acceptance> {
-        self.0.get(id).filter(|accepted| accepted.severity == Severity::Error || severity == Severity::Warning)
-    }
-
     pub(super) fn of(&self, finding: &Finding) -> Option<&Acceptance> {
-        self.covering(finding.id.as_deref()?, finding.severity)
+        let acceptance = self.0.get(finding.id.as_deref()?)?;
+        (acceptance.severity == Severity::Error || finding.severity == Severity::Warning).then_some(acceptance)
     }
 
     pub(crate) fn covers(&self, finding: &Finding) -> bool {
         self.of(finding).is_some()
     }
 
-    pub(crate) fn covers_warning(&self, id: &str) -> bool {
-        self.covering(id, Severity::Warning).is_some()
+    pub(crate) fn covers_label(&self, problem: &LabelProblem) -> bool {
+        problem.severity.as_deref() == Some("warning") && self.0.contains_key(&problem.finding_id())
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteD
         let (other, _) = others.find(|(_, other)| is_stricter(other))?;
         let problem = format!("is open, but leads to the same service and port as the protected {other}");
         let fix = "set allow_clients (roo.tcp.clients.allow), to 0.0.0.0/0, ::/0 if it is open on purpose";
-        Some(RuleFinding::new(rule, problem, fix))
+        Some(RuleFinding::new(rule, problem, fix).exposure())
     };
     open.into_iter().filter_map(finding).collect()
 }

@@ -120,6 +120,7 @@ impl State {
             let count = self.domains.count(host);
             let problem = format!("{host} has no HTTPS route, so its customer domains ({count}) are not served");
             RouteFinding::of_host(&https_rule(host), problem, "add the route, or remove them with `roo domain rm`")
+                .outage()
         });
         let shared = self.table.asking_hosts().filter(is_meant).filter_map(|host| self.shared_endpoint(host));
         unserved.chain(shared).chain(rules.iter().filter_map(|rule| self.overridden_domain(rule))).collect()

@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use roo_kv::Key;
+use futures_util::FutureExt;
+use roo_kv::{Key, ReadLevel};
 use roo_proxy::policy::PolicyName;
 use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RouteTable, RuleFinding, RuleKey};
 
@@ -14,6 +15,10 @@ use crate::store::keys;
 
 /// The most warnings about what one write opens.
 const OPENINGS_MAX: usize = 20;
+
+/// The kinds in the IDs of findings about a rule.
+const OPEN: &str = "open";
+pub(crate) const SCRIPT: &str = "script";
 
 #[derive(Default)]
 pub(crate) struct RouteFinding {
@@ -29,6 +34,10 @@ pub(crate) struct RouteFinding {
     pub(super) is_overlap: bool,
     /// The check `expiry` reports it too.
     pub(crate) is_expiry: bool,
+    /// The rule serves nobody.
+    is_outage: bool,
+    /// The kind in its ID. Without a kind of its own, an accepted warning about a weight would hide that the rule is open.
+    kind: Option<&'static str>,
     pub(crate) problem: String,
     pub(crate) fix: String,
     /// What joins the two in a warning.
@@ -45,17 +54,21 @@ impl RouteFinding {
         Self { reveals: Some(other), ..self }
     }
 
+    pub(super) fn outage(self) -> Self {
+        Self { is_outage: true, ..self }
+    }
+
     /// The rule, or else the policy.
     pub(crate) fn subject(&self) -> Option<String> {
         self.rule.as_ref().map(ToString::to_string).or_else(|| self.policy.as_ref().map(ToString::to_string))
     }
 
-    /// The ID by which it is accepted. An expiry has none.
+    /// The ID by which it is accepted. An expiry and an outage have none.
     pub(crate) fn id(&self) -> Option<String> {
-        let subject = self.subject().filter(|_| !self.is_expiry)?;
+        let subject = self.subject().filter(|_| !self.is_expiry && !self.is_outage)?;
         Some(match &self.item {
             Some(item) => Check::Route.finding_id(Some("policy"), Some(&format!("{subject}/{item}"))),
-            None => Check::Route.finding_id(self.is_overlap.then_some("open"), Some(&subject)),
+            None => Check::Route.finding_id(self.kind, Some(&subject)),
         })
     }
 
@@ -75,9 +88,20 @@ impl fmt::Display for RouteFinding {
 }
 
 impl From<RuleFinding> for RouteFinding {
-    fn from(RuleFinding { key, problem, fix, policy, reveals, is_overlap, is_expiry, .. }: RuleFinding) -> Self {
-        let problem = format!("route {problem}");
-        Self { rule: Some(key), policy, item: None, reveals, is_overlap, is_expiry, problem, fix, separator: ": " }
+    fn from(finding: RuleFinding) -> Self {
+        Self {
+            rule: Some(finding.key),
+            policy: finding.policy,
+            item: None,
+            reveals: finding.reveals,
+            is_overlap: finding.is_overlap,
+            is_expiry: finding.is_expiry,
+            is_outage: finding.is_outage,
+            kind: finding.is_exposure.then_some(OPEN),
+            problem: format!("route {}", finding.problem),
+            fix: finding.fix,
+            separator: ": ",
+        }
     }
 }
 
@@ -109,7 +133,8 @@ impl State {
     /// What a writer should know about the excepted paths of one host or of all. It includes what may be intended.
     pub(super) async fn exception_warnings(&self, host: Option<&HostPattern>) -> Vec<RouteFinding> {
         let found = self.exception_findings(host).await;
-        found.open_scripts.into_iter().chain(found.ineffective).map(RouteFinding::from).collect()
+        let scripts = found.open_scripts.into_iter().map(|it| RouteFinding { kind: Some(SCRIPT), ..it.into() });
+        scripts.chain(found.ineffective.into_iter().map(RouteFinding::from)).collect()
     }
 
     /// What a write of `rules`, or of their policies, has opened since `before`. That may be intended, so it is no lasting finding.
@@ -159,7 +184,18 @@ impl State {
 
         let mut all = self.exception_warnings(None).await;
         all.extend(self.table_findings());
-        all.into_iter().filter(|finding| finding.policy.as_ref() == Some(name)).collect()
+        all.retain(|finding| finding.policy.as_ref() == Some(name) && !self.is_accepted(finding));
+        all
+    }
+
+    pub(super) fn is_accepted(&self, finding: &RouteFinding) -> bool {
+        finding.id().is_some_and(|id| self.has_acceptance(&id))
+    }
+
+    pub(super) fn has_acceptance(&self, id: &str) -> bool {
+        let (Some(store), Ok(key)) = (&self.store, keys::accepted(id)) else { return false };
+        // A stale read does not wait.
+        matches!(store.get(&key, ReadLevel::Stale).now_or_never(), Some(Ok(Some(_))))
     }
 
     /// Those of the host of `written`, which need not be stored yet.

@@ -54,9 +54,9 @@ impl State {
             Some(name) => {
                 let fix =
                     format!("make it an HTTPS route, or add {} to the `except` of the policy {name}", rule.origin.host);
-                RuleFinding::new(rule, problem, fix).caused_by(name)
+                RuleFinding::new(rule, problem, fix).caused_by(name).outage()
             }
-            None => RuleFinding::new(rule, problem, "make it an HTTPS route"),
+            None => RuleFinding::new(rule, problem, "make it an HTTPS route").outage(),
         })
     }
 }

@@ -44,7 +44,7 @@ use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
 use rpds::RedBlackTreeMapSync;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use self::findings::RouteFinding;
+pub(crate) use self::findings::{RouteFinding, SCRIPT};
 pub(crate) use self::names::certificate_keys;
 pub(crate) use self::overrides::LocalOverrides;
 #[cfg(test)]
@@ -195,6 +195,7 @@ pub(crate) fn publish(
     builder.state.trusts_proxies =
         !context.config.trusted_proxies.is_empty() || !context.config.admission.proxy_lists.is_empty();
     builder.state.control = Some(context.control.clone());
+    builder.state.store = Some(context.store.clone());
     builder.state.table.set_https_ports(context.control.https_ports());
     if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {
         let served = builder.serve_dashboard(host, listener, context.config.dashboard_login.clone());

@@ -3,16 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use parking_lot::Mutex;
 use roo_docker::{Publication, RelayKind};
-use roo_kv::{ReadLevel, Store};
+use roo_kv::Store;
 use roo_proxy::{IpNet, RuleKey, Scheme};
 
 use super::State;
 use crate::input::address::network_text;
 use crate::model::check::{Check, accept_command};
-use crate::store::keys;
 
 /// The relays in front of this node. The monitor sets them, and all clones share them.
 pub(crate) type Relays = Arc<Mutex<Vec<Relay>>>;
@@ -75,12 +73,6 @@ impl Relay {
     /// One ID covers all lists and the warning about visitors.
     fn finding_id(&self) -> String {
         Check::Ingress.finding_id(Some(self.name()), Some(&self.store.status().node_id.to_string()))
-    }
-
-    fn is_accepted(&self) -> bool {
-        let Ok(key) = keys::accepted(&self.finding_id()) else { return false };
-        // A stale read does not wait.
-        matches!(self.store.get(&key, ReadLevel::Stale).now_or_never(), Some(Ok(Some(_))))
     }
 
     /// What Roo cannot see from its container, as the start of a sentence. Empty if the relay certainly hides clients.
@@ -171,7 +163,7 @@ impl State {
     /// The same as warnings for the writer of `rule`.
     pub(super) fn relay_warnings(&self, rule: &RuleKey) -> Vec<String> {
         let relays = self.relays.lock().clone();
-        let warnings = relays.iter().filter(|relay| !relay.is_accepted()).filter_map(|relay| {
+        let warnings = relays.iter().filter(|relay| !self.has_acceptance(&relay.finding_id())).filter_map(|relay| {
             let (_, list) = self.rules_open_to(relay, Some(rule)).pop()?;
             let (condition, effect) = (relay.condition(), relay.effect());
             Some(format!("{condition}strangers pass {list} on route {rule}, because {effect}: {}", relay.list_fix()))

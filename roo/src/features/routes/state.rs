@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use roo_kv::{Key, Revision};
+use roo_kv::{Key, Revision, Store};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey};
 use rpds::RedBlackTreeMapSync;
@@ -29,6 +29,8 @@ pub(crate) struct State {
     pub(super) trusts_proxies: bool,
     /// Explains requests for excepted paths. `None` without a node.
     pub(super) control: Option<roo_proxy::Control>,
+    /// Has the accepted findings. `None` without a node.
+    pub(super) store: Option<Store>,
     pub(super) relays: super::relays::Relays,
     pub(super) revisions: Revisions,
 }
@@ -128,7 +130,7 @@ impl State {
         let pause = self.pauses.of(rule).filter(|_| self.table.rule(rule).is_some());
         let paused = pause.map(|(target, _)| format!("route {rule} is paused; `roo route resume {target}` ends that"));
         let own = keys::rule(rule);
-        let found = of_host.iter().filter(|it| it.is_shown(|key| *key == own || shown(key)));
+        let found = of_host.iter().filter(|it| it.is_shown(|key| *key == own || shown(key)) && !self.is_accepted(it));
         let literals = self.table.document(rule).map(|route| {
             [
                 Vec::from_iter(literals::in_rule(rule)),
@@ -144,13 +146,9 @@ impl State {
     }
 
     /// The same for all routes that are `shown`; and of those only the findings, which no route has in its status.
-    pub(crate) async fn all_warnings(
-        &self,
-        shown: impl Fn(&Key) -> bool,
-        is_accepted: impl Fn(&str) -> bool,
-    ) -> [Vec<String>; 2] {
+    pub(crate) async fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> [Vec<String>; 2] {
         let mut findings = self.findings().await;
-        findings.retain(|finding| !finding.id().is_some_and(|id| is_accepted(&id)));
+        findings.retain(|finding| !self.is_accepted(finding));
         let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));

@@ -18,6 +18,9 @@ const FINDINGS_MAX: usize = 20;
 const HTACCESS_BYTES_MAX: usize = 64 << 10;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
+/// The start of the message about a link. Nodes send no kind with a finding, so these words identify it.
+pub(crate) const LINK: &str = "the link";
+
 pub(crate) struct WebRootProblem {
     pub(crate) rule: RuleKey,
     pub(crate) message: String,
@@ -81,7 +84,7 @@ impl WebRoot<'_> {
         let outer = targets.iter().filter(|(own, _)| !own.ancestors().skip(1).any(|above| targets.contains_key(above)));
         let links = outer.take(FINDINGS_MAX).map(|(target, link)| WebRootProblem {
             rule: self.rules[0].0.clone(),
-            message: format!("the link {} leads out of --file-roots, so it is not served", shown(link)),
+            message: format!("{LINK} {} leads out of --file-roots, so it is not served", shown(link)),
             fix: format!("add {} to --file-roots, or hide its path if it is private", shown(target)),
         });
         let denied = denied.into_iter().take(FINDINGS_MAX).map(|(directory, rule)| WebRootProblem {

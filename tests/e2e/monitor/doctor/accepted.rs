@@ -1,6 +1,6 @@
 //! `roo doctor accept`, `accepted` and `unaccept`. The tests of the checks `ingress` and `dns` accept their findings too.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::docker::daemon::{Daemon, State, backends, container, isolated};
 use crate::monitor::{FEW_CONNECTIONS, diagnosed, doctor, findings, scoped, shows, start};
@@ -51,6 +51,9 @@ async fn an_accepted_warning_leaves_doctor_the_status_and_the_attention_list() -
     assert_eq!(findings(&node.api.get("/roo/v1/attention").await?.json()?), ["warning route *.app.test:http/feed/"]);
     let status = run(&node, "status").await?;
     ensure!(status.contains("/feed/") && !status.contains("/hook/"), "{status}");
+    // The dashboard's page of a route shows the same warnings.
+    let shown = run(&node, "route show http://*.app.test/feed/").await?;
+    ensure!(shown.contains("/feed/ is open") && !shown.contains("/hook/ is open"), "{shown}");
 
     cli::ok(&node, &["doctor", "accept", FEED]).await?;
     let printed = run(&node, "doctor --strict").await?;
@@ -58,10 +61,49 @@ async fn an_accepted_warning_leaves_doctor_the_status_and_the_attention_list() -
     let list = run(&node, "doctor accepted").await?;
     ensure!(list.lines().any(|line| line.starts_with(HOOK) && line.ends_with("a public webhook")), "{list}");
 
-    cli::ok(&node, &["doctor", "unaccept", HOOK]).await?;
+    refused(&node, &["doctor", "unaccept", HOOK, "voters"]).await?;
+    assert_eq!(doctor(&node, &[]).await?.1["accepted"], 2);
+    cli::ok(&node, &["doctor", "unaccept", HOOK, HOOK]).await?;
     assert_eq!(findings(&doctor(&node, &[]).await?.1), ["warning route *.app.test:http/hook/"]);
     let error = refused(&node, &["doctor", "unaccept", HOOK]).await?;
     ensure!(error.contains("is not accepted") && error.contains(FEED), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_accepted_warning_about_a_route_hides_neither_its_outage_nor_that_it_is_open() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;
+    let add = format!("route add http://app.test {}", upstream.url());
+    let ids = async || -> Result<Value> {
+        let found = node.api.get("/roo/v1/attention").await?.json()?;
+        let all = found["findings"].as_array().into_iter().flatten();
+        Ok(all.filter(|finding| finding["check"] == "route").map(|finding| finding["id"].clone()).collect())
+    };
+    run(&node, &format!("{add} --weight 50")).await?;
+    run(&node, "doctor accept route:app.test:http").await?;
+    assert_eq!(ids().await?, json!([]));
+
+    run(&node, &format!("{add} --allow-client 10.0.0.0/8 --deny-client 10.0.0.0/8")).await?;
+    assert_eq!(ids().await?, json!([null]));
+
+    run(&node, &add).await?;
+    run(&node, &format!("route add https://app.test {} --basic-auth {ANN}", upstream.url())).await?;
+    assert_eq!(ids().await?, json!(["route-open:app.test:http"]));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_policy_that_precedes_its_route_is_not_called_a_mistake() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;
+    let add = format!("policy add staging --hosts staging.test --basic-auth {ANN}");
+    let printed = run(&node, &add).await?;
+    ensure!(printed.contains("if you add that route next, the policy applies from its first request"), "{printed}");
+
+    run(&node, "doctor accept route-policy:staging/staging.test").await?;
+    let printed = run(&node, &format!("{add} --hsts")).await?;
+    ensure!(!printed.contains("no route has such a host"), "{printed}");
     Ok(())
 }
 
@@ -128,7 +170,20 @@ async fn an_acceptance_is_refused_while_a_rollback_is_possible() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_accepted_warning_about_a_label_leaves_the_status() -> Result<()> {
+async fn a_node_without_the_api_for_acceptances_is_named_as_older() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    // What 0.10.0 answers.
+    let body = json!({ "code": "not-found", "error": "there is no /roo/v1/accepted here" }).to_string();
+    cli::ok(&node, &["route", "add", "*:http", "--respond", &body, "--respond-status", "404"]).await?;
+
+    let error = refused(&node, &["doctor", "accept", "voters", "--addr", &node.http.to_string()]).await?;
+    ensure!(error.contains("older release"), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_accepted_warning_about_a_label_leaves_the_status_and_the_metrics() -> Result<()> {
     isolated(async {
         let context = Context::new();
         backends([1]).await?;
@@ -138,10 +193,12 @@ async fn an_accepted_warning_about_a_label_leaves_the_status() -> Result<()> {
         let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).args(daemon.args())).await?;
         diagnosed(&node, &[], &["warning label shop"]).await?;
         ensure!(run(&node, "status").await?.contains("roo.prot"));
+        ensure!(node.api.get("/metrics").await?.text().contains("roo.prot"));
 
         run(&node, "doctor accept label:shop/roo.prot").await?;
         let printed = run(&node, "status").await? + &run(&node, "doctor --strict").await?;
         ensure!(!printed.contains("roo.prot"), "{printed}");
+        ensure!(!node.api.get("/metrics").await?.text().contains("roo.prot"));
         Ok(())
     })
     .await

@@ -108,8 +108,7 @@ async fn swarm_summary(api: &ClusterApi, rights: &Rights, accepted: &Acceptances
         None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
     };
     if let Some(view) = swarm.as_mut().and_then(|swarm| swarm.view.as_mut()) {
-        view.problems
-            .retain(|it| it.severity.as_deref() != Some("warning") || !accepted.covers_warning(&it.finding_id()));
+        view.problems.retain(|problem| !accepted.covers_label(problem));
     }
     swarm.map(|swarm| within_scope(swarm, rights))
 }
@@ -117,7 +116,7 @@ async fn swarm_summary(api: &ClusterApi, rights: &Rights, accepted: &Acceptances
 /// The status's `route_warnings` and `other_warnings`.
 async fn warnings(api: &ClusterApi, rights: &Rights, accepted: &Acceptances) -> [Vec<String>; 2] {
     let [mut route_warnings, mut other_warnings] =
-        api.routes.state().all_warnings(|key| rights.may_read(key.as_str()), |id| accepted.covers_warning(id)).await;
+        api.routes.state().all_warnings(|key| rights.may_read(key.as_str())).await;
 
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
     let of_services = api.monitor.service_warnings(may_list, accepted).await;

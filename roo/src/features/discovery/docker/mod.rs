@@ -211,10 +211,12 @@ impl SwarmState {
     }
 
     /// The labels that are not followed, or not as they stand, each behind its service: as often as there is something to tell.
-    pub(crate) fn rejected(&self) -> Vec<(String, String)> {
+    /// Warnings for which `is_accepted` holds are left out.
+    pub(crate) fn rejected(&self, is_accepted: impl Fn(&services::LabelProblem) -> bool) -> Vec<(String, String)> {
         let (services, containers) = (self.snapshots.borrow().clone(), self.containers.borrow().clone());
         let problems = services.problems.iter().chain(&containers.problems).filter(|it| it.exposed_ports().is_none());
-        let problems = problems.map(|problem| (problem.service.clone(), problem.label.clone()));
+        let problems = problems.map(services::LabelProblem::from).filter(|problem| !is_accepted(problem));
+        let problems = problems.map(|problem| (problem.service, problem.label));
         let (of_services, of_containers) = (self.conflicts.borrow().clone(), self.plain_conflicts.borrow().clone());
         let conflicts = of_services.into_iter().chain(of_containers);
         problems.chain(conflicts.map(|conflict| (conflict.service, conflict.label))).collect()

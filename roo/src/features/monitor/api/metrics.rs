@@ -13,8 +13,8 @@ use tokio::sync::Semaphore;
 
 use super::{MonitorApi, Shared};
 use crate::api::{Rights, WATCHERS_MAX};
-use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::scale::Status;
+use crate::features::monitor::accepted::Acceptances;
 use crate::metrics::help::gauge_header;
 use crate::store::keys;
 use crate::task::spawn_blocking;
@@ -42,7 +42,8 @@ pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoRespo
     gauge!("roo_api_watches").set((WATCHERS_MAX - api.watchers.available_permits()) as f64);
     gauge!("roo_api_locked").set(f64::from(u8::from(api.lock.is_locked())));
     gauge!("roo_tls_certs_ending").set(api.certificates.ending() as f64);
-    let rejected = api.swarm.as_ref().map(SwarmState::rejected);
+    let accepted = Acceptances::read(&api.store).await;
+    let rejected = api.swarm.as_ref().map(|swarm| swarm.rejected(|problem| accepted.covers_label(problem)));
     if let Some(rejected) = &rejected {
         gauge!("roo_config_rejected_labels").set(rejected.len() as f64);
     }

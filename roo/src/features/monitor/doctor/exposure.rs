@@ -77,28 +77,28 @@ impl Exposure {
         let own_ip = if api.ip().is_unspecified() { node.address.parse::<SocketAddr>().ok() } else { Some(api) };
         let is_public = own_ip.is_some_and(|own| !own.ip().is_unspecified() && !is_private(own.ip()));
 
-        let (severity, message, fix) = if is_locked && (ingress || host) && !self.api_tls {
+        let (kind, severity, message, fix) = if is_locked && (ingress || host) && !self.api_tls {
             let message = format!("{node} publishes its API port without TLS, so tokens travel unencrypted");
-            (Severity::Warning, message, "set --api-tls, or remove the port from the service's `ports`")
+            ("tls", Severity::Warning, message, "set --api-tls, or remove the port from the service's `ports`")
         } else if (ingress || host) && !is_locked {
             let message =
                 format!("{node} publishes its API port: its machine's private networks can {access} without a token");
-            (Severity::error_if(!self.needs_token), message, API_FIX)
+            ("published", Severity::error_if(!self.needs_token), message, API_FIX)
         } else if !self.needs_token && !is_locked {
             let mut message =
                 format!("the API of {node} listens on {api}, and any private address can {access} without a token");
             if self.knows_ports == Some(false) {
                 message.push_str("; if Docker publishes that port, IPv6 clients may get a private address too");
             }
-            (Severity::Warning, message, "run `roo api lock`, or listen on loopback: --api 127.0.0.1:6299")
+            ("open", Severity::Warning, message, "run `roo api lock`, or listen on loopback: --api 127.0.0.1:6299")
         } else if is_public && !self.api_tls {
             let message =
                 format!("the API of {node} listens on a public address without TLS, so tokens travel unencrypted");
-            (Severity::Warning, message, "set --api-tls, or give --api a private address")
+            ("tls", Severity::Warning, message, "set --api-tls, or give --api a private address")
         } else {
             return None;
         };
-        Some(Finding::new(Check::Api, severity, message, fix).about(node.id).acceptable(None))
+        Some(Finding::new(Check::Api, severity, message, fix).about(node.id).acceptable(Some(kind)))
     }
 
     fn proxied_listener(&self) -> Option<&u16> {

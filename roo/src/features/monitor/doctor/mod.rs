@@ -32,7 +32,7 @@ use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection, attention};
 use crate::cli::output::counted;
 use crate::config::{Config, DockerAt};
-use crate::features::routes::web_root;
+use crate::features::routes::{self, web_root};
 use crate::model::check::Check;
 use crate::process::fd_limit;
 use crate::store::keys;
@@ -170,7 +170,7 @@ impl Report {
     fn into_findings(self) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.unpublished_ports.into_iter().map(published::with_id));
         findings.extend(self.relayed_visitors.into_iter().map(relays::with_id));
-        findings.extend(self.web_roots.into_iter().map(|finding| finding.acceptable(Some("files"))));
+        findings.extend(self.web_roots.into_iter().map(with_web_root_id));
         findings.extend(self.slow_disk.map(|finding| finding.acceptable(Some("slow"))));
         findings.extend(self.descriptors.map(|finding| finding.acceptable(None)));
         findings
@@ -277,13 +277,19 @@ async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
     web_root::check_on_node(&monitor.control, &state.table, rules).await.into_iter().map(finding).collect()
 }
 
+/// An accepted link, which is not served, must not hide a private directory that is served.
+fn with_web_root_id(finding: Finding) -> Finding {
+    let kind = if finding.message.starts_with(web_root::LINK) { "link" } else { "files" };
+    finding.acceptable(Some(kind))
+}
+
 /// A finding for each excepted path at which a script runs without the policy. That may be intended, so it needs no attention.
 async fn open_scripts(monitor: &Monitor) -> Vec<Finding> {
     let found = monitor.control.exception_findings(&monitor.routes.state().table, None).await;
     let finding = |it: RuleFinding| {
         Finding::new(Check::Route, Severity::Warning, format!("route {}", it.problem), it.fix)
             .about(it.key)
-            .acceptable(Some("script"))
+            .acceptable(Some(routes::SCRIPT))
     };
     found.open_scripts.into_iter().map(finding).collect()
 }

@@ -34,10 +34,12 @@ impl UnpublishedPort {
     }
 }
 
-/// The ID has only the port, since Docker publishes a port for all addresses of the container.
+/// The ID has no IP address, since Docker publishes a port for all addresses of the container. Nodes send the protocol only in
+/// the message.
 pub(super) fn with_id(finding: Finding) -> Finding {
-    let port = finding.subject.as_deref().and_then(|address| address.rsplit(':').next());
-    let id = Check::Port.finding_id(None, port);
+    let port = finding.subject.as_deref().and_then(|address| address.rsplit(':').next()).unwrap_or_default();
+    let protocol = if finding.message.contains(&format!("{port}/udp")) { "udp" } else { "tcp" };
+    let id = Check::Port.finding_id(None, Some(&format!("{port}/{protocol}")));
     finding.acceptable_as(id)
 }
 
