@@ -18,6 +18,8 @@ use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 const MEMORY_CAP: &str = "--data=1073741824";
+/// The unit of CPU time in `/proc`.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 /// Starts an agent without a cluster under the memory cap.
 pub(super) async fn capped_agent(context: &Context, args: &[&str]) -> Result<Agent> {
@@ -44,20 +46,34 @@ pub(super) fn peak_mib(process: &Process) -> Result<u64> {
 fn cpu_time(process: &Process) -> Result<Duration> {
     let stat = proc_file(process, "stat")?;
     let ticks = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
-    Ok(Duration::from_millis(10 * ticks.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+    Ok(CLOCK_TICK * ticks.map(str::parse::<u32>).sum::<Result<u32, _>>()?)
+}
+
+/// The CPU time that the agent takes to refuse and to delete `count` labels.
+async fn cost_of_labels(agent: &Agent, count: usize) -> Result<Duration> {
+    let labels: String = (0..count).map(|number| format!("service:s{number}\n")).collect();
+    let before = cpu_time(&agent.process)?;
+
+    let answer = agent.api.call(Method::POST, "/v1/labels", labels.clone()).await?;
+    ensure!(answer.status == 400 && answer.text().contains("the limit is 256"), "{answer:?}");
+    ensure!(agent.api.call(Method::DELETE, "/v1/labels", labels).await?.status == 200);
+
+    Ok(cpu_time(&agent.process)? - before)
 }
 
 #[tokio::test]
 async fn too_many_labels_or_prefixes_are_refused_at_once() -> Result<()> {
     let context = Context::new();
     let agent = capped_agent(&context, &[]).await?;
-    let labels: String = (0..32_000).map(|number| format!("service:s{number}\n")).collect();
-    let before = cpu_time(&agent.process)?;
-    let answer = agent.api.call(Method::POST, "/v1/labels", labels.clone()).await?;
-    ensure!(answer.status == 400 && answer.text().contains("the limit is 256"), "{answer:?}");
-    ensure!(agent.api.call(Method::DELETE, "/v1/labels", labels).await?.status == 200);
-    let spent = cpu_time(&agent.process)? - before;
-    ensure!(spent < Duration::from_secs(2), "{spent:?} of CPU");
+
+    // If the cost grew with the square of a list's length, the long list would cost 32 times as much as the short lists.
+    let mut short_lists = Duration::ZERO;
+    for _ in 0..32 {
+        short_lists += cost_of_labels(&agent, 1000).await?;
+    }
+    let long_list = cost_of_labels(&agent, 32_000).await?;
+    ensure!(long_list <= 5 * (short_lists + CLOCK_TICK), "{long_list:?} of CPU time against {short_lists:?}");
+
     let prefixes: String = (0..257).map(|number| format!("{number},")).collect();
     ensure!(agent.api.get(&format!("/v1/discoveries?prefixes={prefixes}")).await?.status == 400);
     Ok(())
