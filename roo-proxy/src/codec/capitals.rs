@@ -67,6 +67,7 @@ fn irregular(name: &[u8]) -> Option<&'static str> {
         b"content-id" => "Content-ID",
         b"content-md5" => "Content-MD5",
         b"dnt" => "DNT",
+        b"etag" => "ETag",
         b"last-event-id" => "Last-Event-ID",
         b"mime-version" => "MIME-Version",
         b"sec-websocket-accept" => "Sec-WebSocket-Accept",

@@ -77,6 +77,16 @@ impl<'a> Field<'a> {
         Field { is_added: true, ..Field::new(name, value) }
     }
 
+    /// As [`Field::added`], with the whole `line` for HTTP/1 prepared.
+    pub(crate) fn prepared(name: &'a [u8], value: &'a [u8], line: &'a [u8]) -> Field<'a> {
+        Field::read(name, value, Some(line))
+    }
+
+    /// As [`Field::prepared`], for a name that has no [`Kind`] of its own.
+    pub(crate) const fn constant(name: &'a [u8], value: &'a [u8], line: &'a [u8]) -> Field<'a> {
+        Field { name, value, kind: Kind::EndToEnd, line: Some(line), is_added: true }
+    }
+
     /// A field that came as `line`, if that is how we would write it.
     #[inline(always)]
     pub(super) fn read(name: &'a [u8], value: &'a [u8], line: Option<&'a [u8]>) -> Field<'a> {

@@ -16,6 +16,8 @@ pub(crate) struct HeaderEdits {
     /// Stands for `own` as long as there are no other edits.
     shared: Option<SharedEdits>,
     own: Vec<Edit>,
+    /// See [`HeaderEdits::append_last`].
+    last: Option<&'static Field<'static>>,
 }
 
 /// Edits that are prepared once for all requests of a route.
@@ -28,32 +30,48 @@ struct Edit {
     /// Whether the original values are removed.
     removes: bool,
     added: Option<HeaderValue>,
+    /// The HTTP/1 line of `added`, in [`SharedEdits`]. It saves capitalizing the name for each message.
+    line: Option<Arc<[u8]>>,
 }
 
 impl HeaderEdits {
     /// Replaces all values of a header.
     pub(crate) fn set(&mut self, name: HeaderName, value: HeaderValue) {
         if !is_reserved(&name) {
-            self.push(Edit { name, removes: true, added: Some(value) });
+            self.push(Edit { name, removes: true, added: Some(value), line: None });
         }
     }
 
     /// Adds a value. `Host` is replaced, since a request has exactly one.
     pub(crate) fn append(&mut self, name: HeaderName, value: HeaderValue) {
         if !is_reserved(&name) {
-            self.push(Edit { removes: name == HOST, name, added: Some(value) });
+            self.push(Edit { removes: name == HOST, name, added: Some(value), line: None });
         }
     }
 
     /// Removes a header, except `Host`.
     pub(crate) fn remove(&mut self, name: HeaderName) {
         if name != HOST && !is_reserved(&name) {
-            self.push(Edit { name, removes: true, added: None });
+            self.push(Edit { name, removes: true, added: None, line: None });
         }
     }
 
+    /// Adds a header to a response after all other edits, without an allocation. No other method sees that header, so
+    /// only the last policy may call this.
+    pub(crate) fn append_last(&mut self, field: &'static Field<'static>) {
+        self.last = Some(field);
+    }
+
     pub(crate) fn into_shared(self) -> SharedEdits {
-        SharedEdits(self.edits().into())
+        let mut edits = self.edits().to_vec();
+        for edit in &mut edits {
+            if let Some(value) = &edit.added {
+                let mut line = BytesMut::new();
+                write_capitalized(&mut line, edit.name.as_ref(), value.as_bytes());
+                edit.line = Some(Arc::from(&*line));
+            }
+        }
+        SharedEdits(edits.into())
     }
 
     /// Makes prepared edits after those so far.
@@ -112,8 +130,12 @@ impl HeaderEdits {
         if self.removed().next().is_some() {
             self.remove_lines(head);
         }
-        for (name, value) in self.added() {
-            write_capitalized(head, name.as_ref(), value.as_bytes());
+        for edit in self.edits() {
+            match (&edit.added, &edit.line) {
+                (Some(_), Some(line)) => head.extend_from_slice(line),
+                (Some(value), None) => write_capitalized(head, edit.name.as_ref(), value.as_bytes()),
+                (None, _) => {}
+            }
         }
     }
 
@@ -141,13 +163,20 @@ impl HeaderEdits {
     pub(crate) fn apply_to_fields<'a>(&'a self, fields: &mut Fields<'a>) {
         fields.remove_nominated();
         fields.retain(|field| !self.removes(field.name));
-        for (name, value) in self.added() {
-            let mut field = Field::added(name.as_ref(), value.as_bytes());
+        for edit in self.edits() {
+            let Some(value) = &edit.added else { continue };
+            let mut field = match &edit.line {
+                Some(line) => Field::prepared(edit.name.as_ref(), value.as_bytes(), line),
+                None => Field::added(edit.name.as_ref(), value.as_bytes()),
+            };
             // Only the upstream's own ID is dropped when the head is written.
             if field.kind == Kind::XRequestId {
                 field.kind = Kind::EndToEnd;
             }
             fields.push(field);
+        }
+        if let Some(last) = self.last {
+            fields.push(*last);
         }
     }
 
@@ -155,6 +184,11 @@ impl HeaderEdits {
         remove_all(headers, self.removed());
         for (name, value) in self.added() {
             headers.append(name, value.clone());
+        }
+        if let Some(last) = self.last
+            && let (Ok(name), Ok(value)) = (HeaderName::from_bytes(last.name), HeaderValue::from_bytes(last.value))
+        {
+            headers.append(name, value);
         }
     }
 

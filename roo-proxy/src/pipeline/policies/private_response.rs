@@ -8,6 +8,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderName, HeaderValue};
 
 use super::Policy;
+use crate::codec::Field;
 use crate::message::cache_control::{is_named, split_outside_quotes};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
@@ -17,6 +18,8 @@ use crate::router::admitted_by::AdmittedBy;
 use crate::router::conditions::MatchInput;
 
 const SURROGATE_CONTROL: HeaderName = HeaderName::from_static("surrogate-control");
+
+static PRIVATE: Field<'static> = Field::constant(b"cache-control", b"private", b"Cache-Control: private\r\n");
 
 struct PrivateResponse(AdmittedBy);
 
@@ -51,6 +54,12 @@ impl PrivateResponse {
 
 /// `public, max-age=60, s-maxage=600` becomes `private, max-age=60`. `private="NAME"` would cover only that header.
 fn make_private(response: &mut ResponseHead<'_>) {
+    // Most responses of an API have nothing to rewrite.
+    let has_original = response.original.iter().any(|field| may_concern_caches(field.name));
+    if !has_original && !response.headers.names().any(|name| may_concern_caches(name.as_ref())) {
+        return response.headers.append_last(&PRIVATE);
+    }
+
     let is_kept = |directive: &[u8]| !["public", "private", "s-maxage"].iter().any(|name| is_named(directive, name));
     rewrite(response, CACHE_CONTROL, "private", is_kept);
 
@@ -66,6 +75,11 @@ fn make_private(response: &mut ResponseHead<'_>) {
             response.headers.remove(name);
         }
     }
+}
+
+/// A quick test by the last letter, which holds at least for `Cache-Control` and the headers that override it.
+fn may_concern_caches(name: &[u8]) -> bool {
+    matches!((name.len(), name.last()), (12.., Some(b'l' | b'L')) | (15, Some(b's' | b'S')))
 }
 
 /// The headers that some shared cache prefers to `Cache-Control`, such as `CDN-Cache-Control` (RFC 9213).
@@ -87,4 +101,19 @@ fn rewrite(response: &mut ResponseHead<'_>, name: HeaderName, first: &'static st
 
     let value = HeaderValue::from_bytes(&value).unwrap_or_else(|_| HeaderValue::from_static(first));
     response.headers.set(name, value);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_quick_test_finds_every_header_of_caches_in_any_case() {
+        for name in ["Cache-Control", "CDN-Cache-Control", "Surrogate-Control", "Edge-Control", "X-Accel-Expires"] {
+            for spelling in [name.to_lowercase(), name.to_uppercase()] {
+                assert!(name == "Cache-Control" || overrides_cache_control(spelling.as_bytes()), "{spelling}");
+                assert!(may_concern_caches(spelling.as_bytes()), "{spelling}");
+            }
+        }
+    }
 }
