@@ -15,7 +15,14 @@ const PER_CHECK_MAX = 20;
 
 /** @returns {import("../lib/resources.js").Resource<Api.Attention>} */
 export function useAttention() {
+  // The menu's badges and the findings' links need the table, so it is requested beside the findings and not after them.
+  useChecks();
   return use("/roo/v1/attention", { every: 4 });
+}
+
+/** @returns {import("../lib/resources.js").Resource<Api.Checks>} */
+function useChecks() {
+  return use("/roo/v1/checks", { every: 60 });
 }
 
 /** Their number, with a plus if the list was cut. @param {Api.Finding[]} findings @param {number} omitted */
@@ -27,9 +34,7 @@ export function badgeText(findings, omitted) {
 
 /** What the subjects of a check are, by the node's table of checks. @param {string} name */
 export function aboutOf(name) {
-  /** @type {import("../lib/resources.js").Resource<Api.Checks>} */
-  const table = use("/roo/v1/checks", { every: 60 });
-  return table.data?.checks.find(({ check }) => check === name)?.about;
+  return useChecks().data?.checks.find(({ check }) => check === name)?.about;
 }
 
 /** The page that shows a finding's subject. @param {Api.Finding} finding */
