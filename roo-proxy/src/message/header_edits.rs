@@ -162,7 +162,9 @@ impl HeaderEdits {
     /// Edits the parsed headers of a response. Their `Connection` header cannot remove what is added.
     pub(crate) fn apply_to_fields<'a>(&'a self, fields: &mut Fields<'a>) {
         fields.remove_nominated();
-        fields.retain(|field| !self.removes(field.name));
+        if !self.edits().is_empty() {
+            fields.retain(|field| !self.removes(field.name));
+        }
         for edit in self.edits() {
             let Some(value) = &edit.added else { continue };
             let mut field = match &edit.line {

@@ -56,7 +56,8 @@ impl<'a> ResponseHead<'a> {
 
     /// The results of the response phase.
     pub(super) fn finish(mut self) -> (HeaderEdits, Option<Box<dyn BodyTransform>>) {
-        for name in self.varies.into_iter().flatten() {
+        // The slots fill from the first one on.
+        for name in self.varies.into_iter().map_while(|slot| slot) {
             self.add_to_vary(name);
         }
         (self.headers, self.transform)
