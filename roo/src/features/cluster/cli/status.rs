@@ -184,6 +184,10 @@ fn is_shown(error: &Finding, status: &Status, (routes, omitted): &Problems, prin
     if printed.iter().any(|(_, text)| text.contains(&error.message)) {
         return true;
     }
+    // Every node prints the cluster's failover, which the attention list has as "node X reports that" and the same text.
+    if error.check == Check::Failover {
+        return printed.iter().any(|(name, text)| *name == "failover" && error.message.ends_with(text));
+    }
 
     let Some(subject) = &error.subject else {
         return error.check == Check::Quorum && status.waiting_for.is_some();
