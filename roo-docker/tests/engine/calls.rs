@@ -41,9 +41,10 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
     for path in &paths {
         assert!(documented.iter().any(|pattern| fits(pattern, path)), "{path} is not in docs/reference/docker.md");
     }
-    // Only Roo in a container asks for these, to find its peers and volumes. The swarm tests run it behind the manual's proxy.
-    let needs_container =
-        |path: &str| ["/networks/", "/nodes/", "/services/", "/volumes"].iter().any(|start| path.starts_with(start));
+    // Only Roo in a container asks for these, to find its peers, its volumes and the kind of engine that publishes its ports.
+    // The swarm tests run it behind the manual's proxy.
+    let of_container = ["/networks/", "/nodes/", "/services/", "/volumes", "/info"];
+    let needs_container = |path: &str| of_container.iter().any(|start| path.starts_with(start));
     for pattern in documented.iter().filter(|it| !needs_container(it)) {
         assert!(
             paths.iter().any(|path| fits(pattern, path)),
