@@ -208,7 +208,8 @@ fn list_errors(
     let mut results = history.failures();
     results.retain(|result| has_failed_challenge && !failure.revocation && kinds.contains(&result.challenge));
 
-    let (mut messages, mut error_kinds) = (Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut error_kinds = Vec::new();
     if results.iter().all(|result| Some(result.challenge) != failure.challenge) {
         messages.push(one_line(&failure.error));
         error_kinds.push((failure.challenge, error_kind));

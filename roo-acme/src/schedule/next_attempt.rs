@@ -20,7 +20,8 @@ const SHORTENED_MIN: Duration = Duration::from_mins(20);
 impl Attempts {
     /// The record after `attempt`. `earlier` is the record before it, if the name has failed since its last success.
     pub(crate) fn after(earlier: Option<&Self>, attempt: &FailedAttempt) -> Self {
-        let (failure, now) = (&attempt.failure, attempt.at);
+        let failure = &attempt.failure;
+        let now = attempt.at;
         let failures = earlier.map_or(0, |earlier| earlier.failures).saturating_add(1);
         let is_refusal = failure.kind == FailureKind::Refused;
         let refusals = earlier.map_or(0, |earlier| earlier.refusals).saturating_add(is_refusal.into());

@@ -91,7 +91,8 @@ impl<'a> State<'a> {
             _ => written,
         };
 
-        let (prefix, directory) = (format!("{}/", path.trim_end_matches('/')), rule::absolute(&directory).ok()?);
+        let prefix = format!("{}/", path.trim_end_matches('/'));
+        let directory = rule::absolute(&directory).ok()?;
         let sample = json!({ "to": "http://app", FIELD: { &prefix: directory } });
         RouteDocument::parse_new(sample.to_string().as_bytes()).is_ok().then_some((prefix, directory))
     }

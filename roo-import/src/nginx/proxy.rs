@@ -175,7 +175,8 @@ impl State<'_> {
     fn group(&self, group: &Directive, url: &dyn Fn(&str) -> Result<String, String>) -> Result<Value, String> {
         self.context.spend(group.block.len())?;
 
-        let (mut servers, mut backups) = (Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut backups = Vec::new();
         let mut balance = None;
         for line in &group.block {
             match (line.name.as_str(), line.arg(0)) {

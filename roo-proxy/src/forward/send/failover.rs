@@ -1,4 +1,4 @@
-//! Moves a request between the route's `to` and its [standby](crate::forward::standby).
+//! Moves a request between the route's `to` and its [standby].
 
 use std::sync::Arc;
 

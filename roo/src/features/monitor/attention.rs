@@ -245,7 +245,8 @@ async fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
             |key: &Key| *selection == Selection::All || found.rule.is_some() && selection.includes(rule_in(key));
         let is_repeated = found.is_expiry && *selection == Selection::All;
         if found.is_shown(is_selected) && !is_repeated {
-            let (subject, id) = (found.subject(), found.id());
+            let subject = found.subject();
+            let id = found.id();
             findings.push(Finding { subject, id, ..Finding::new(Check::Route, Warning, found.problem, found.fix) });
         }
     }
