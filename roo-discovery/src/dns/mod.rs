@@ -103,7 +103,8 @@ impl Server {
 
     fn respond(&self, query: &[u8], client: IpAddr, transport: Transport) -> Option<Vec<u8>> {
         let is_loaded = self.registry.is_loaded();
-        let (snapshot, unhealthy) = (self.registry.snapshot_for(client), self.unhealthy.borrow().clone());
+        let snapshot = self.registry.snapshot_for(client);
+        let unhealthy = self.unhealthy.borrow().clone();
         let zone = Zone { snapshot: &snapshot, unhealthy: &unhealthy, is_loaded };
         response::respond(query, (self.allows)(client), transport, &zone)
     }

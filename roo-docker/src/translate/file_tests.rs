@@ -17,7 +17,8 @@ fn converted(services: &Value) -> (Value, Vec<String>) {
 
 #[test]
 fn the_fallback_of_a_failover_becomes_the_standby_if_its_options_fit() {
-    let (check, servers) = (json!({ "path": "/up" }), json!([{ "url": "http://b:1" }, { "url": "http://c:1" }]));
+    let check = json!({ "path": "/up" });
+    let servers = json!([{ "url": "http://b:1" }, { "url": "http://c:1" }]);
     let standby = json!(["http://b:1", "http://c:1"]);
     for (fallback, standby, warning) in [
         (json!({ "loadBalancer": { "servers": servers, "healthCheck": check } }), &standby, None),

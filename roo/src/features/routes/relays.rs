@@ -165,7 +165,8 @@ impl State {
         let relays = self.relays.lock().clone();
         let warnings = relays.iter().filter(|relay| !self.has_acceptance(&relay.finding_id())).filter_map(|relay| {
             let (_, list) = self.rules_open_to(relay, Some(rule)).pop()?;
-            let (condition, effect) = (relay.condition(), relay.effect());
+            let condition = relay.condition();
+            let effect = relay.effect();
             Some(format!("{condition}strangers pass {list} on route {rule}, because {effect}: {}", relay.list_fix()))
         });
         warnings.collect()

@@ -125,7 +125,8 @@ impl Monitor {
         }
 
         let flags = flags.join(" and ");
-        let (condition, effect) = (relay.condition(), relay.effect());
+        let condition = relay.condition();
+        let effect = relay.effect();
         let message =
             format!("{condition}strangers pass {flags} on {node} and can claim any address, because {effect}");
         let finding = Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix());
@@ -145,7 +146,8 @@ impl Monitor {
         if rules.len() > ROUTES_NAMED_MAX {
             named.push(format!("and the lists of {} more", rules.len() - ROUTES_NAMED_MAX));
         }
-        let (condition, effect) = (relay.condition(), relay.effect());
+        let condition = relay.condition();
+        let effect = relay.effect();
         let message = format!("on {node}, {condition}{effect}, so strangers pass {}", named.join(", "));
         let finding = Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix());
         Some(ingress_finding(node, relay, "routes", finding))

@@ -142,7 +142,8 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
     let stored =
         || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
-    let (writer, state) = (route_write::writer(&api.store, rights), api.routes.state());
+    let writer = route_write::writer(&api.store, rights);
+    let state = api.routes.state();
     let refused = |refusal| route_write::refused(rights, "bad-policy", refusal);
     let policy = prepare::prepare_policy(writer, text.as_bytes(), Some(&stored)).map_err(refused)?;
     writer.check_policy_directory(&state.table, &policy).map_err(refused)?;

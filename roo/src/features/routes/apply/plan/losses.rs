@@ -94,7 +94,8 @@ impl Planner<'_> {
 
     /// A policy with `hosts` also changes routes that the set does not list. The table must be complete.
     pub(super) fn add_losses_of_host_policies(&mut self, closed_on_purpose: &BTreeSet<RuleKey>) {
-        let (before, state) = (&self.before.table, &self.after.state);
+        let before = &self.before.table;
+        let state = &self.after.state;
         if before.policies_with_hosts().chain(state.table.policies_with_hosts()).next().is_none() {
             return;
         }

@@ -108,7 +108,8 @@ impl Planner<'_> {
         prepared: Prepared,
         change: EntryChange,
     ) -> Result<(), Error> {
-        let (current, state) = (self.input.current, &mut self.after.state);
+        let current = self.input.current;
+        let state = &mut self.after.state;
         let route = &prepared.route;
         let named = &route.settings().policies;
         let writer = self.input.caller.writer();
