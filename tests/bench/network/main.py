@@ -156,6 +156,7 @@ def select_proxies(names: list[str], baseline: str | None) -> dict[str, Proxy]:
     known: dict[str, Proxy] = {
         "Roo": functools.partial(proxies.roo, os.path.abspath(os.environ.get("ROO_BIN", "target/release/roo"))),
         "nginx": proxies.nginx,
+        "conda-nginx": proxies.conda_nginx,
         "Caddy": proxies.caddy,
         "HAProxy": proxies.haproxy,
     }
@@ -169,7 +170,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("rows", nargs="*", default=DEFAULT_ROWS, help="rows to run; * is a wildcard")
     parser.add_argument("--list", action="store_true", help="only print the names of the rows")
-    parser.add_argument("--proxies", default="Roo,nginx,Caddy,HAProxy", help="comma-separated")
+    parser.add_argument("--proxies", default="Roo,nginx,conda-nginx,Caddy,HAProxy", help="comma-separated")
     parser.add_argument("--baseline", help="another Roo binary to compare with")
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--verbose", action="store_true", help="print the start and end of each request")

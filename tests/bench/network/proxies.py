@@ -10,8 +10,9 @@ from pathlib import Path
 
 from network import HOST, Network
 
-# Debian's nginx and HAProxy are built without it.
-WITHOUT_HTTP3 = ("nginx", "HAProxy")
+# These builds of nginx and HAProxy have no HTTP/3.
+WITHOUT_HTTP3 = ("nginx", "conda-nginx", "HAProxy")
+CONDA_NGINX = Path.home() / ".cache/roo/tools/nginx/bin/nginx"
 
 
 @dataclass(frozen=True)
@@ -60,12 +61,12 @@ def roo(binary: str, network: Network, route: Route) -> None:
     raise TimeoutError("Roo did not accept the certificate")
 
 
-def start_nginx(network: Network, name: str, server: str) -> None:
+def start_nginx(network: Network, name: str, server: str, binary: str | None = None) -> None:
     paths = " ".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "scgi", "uwsgi"))
     config = f"""
         user root root; daemon off; master_process off; pid {name}.pid; events {{}}
         http {{ access_log off; {paths} server {{ {server} }} }}"""
-    network.start([program("nginx"), "-e", "stderr", "-p", ".", "-c", network.write(f"{name}.conf", config)])
+    network.start([binary or program("nginx"), "-e", "stderr", "-p", ".", "-c", network.write(f"{name}.conf", config)])
 
 
 def limit_unsent_bytes() -> None:
@@ -73,7 +74,7 @@ def limit_unsent_bytes() -> None:
     Path("/proc/sys/net/ipv4/tcp_notsent_lowat").write_text("16384")
 
 
-def nginx(network: Network, route: Route) -> None:
+def nginx(network: Network, route: Route, binary: str | None = None) -> None:
     limit_unsent_bytes()
     handler = f"grpc_pass {route.upstream}" if route.is_h2c else f"proxy_pass {route.url}"
     # TLS 1.3 is the default only since nginx 1.23.4.
@@ -81,7 +82,14 @@ def nginx(network: Network, route: Route) -> None:
         listen 443 ssl http2; ssl_protocols TLSv1.3; client_max_body_size 0;
         ssl_certificate {network.assets}/site.pem; ssl_certificate_key {network.assets}/site.pem.key;
         location / {{ {handler}; }}"""
-    start_nginx(network, "proxy", server)
+    start_nginx(network, "proxy", server, binary)
+
+
+def conda_nginx(network: Network, route: Route) -> None:
+    """conda-forge's nginx is newer than Debian's."""
+    if not CONDA_NGINX.exists():
+        sys.exit("conda-nginx is missing: run misc/install.sh bench with micromamba, or leave it out of --proxies")
+    nginx(network, route, str(CONDA_NGINX))
 
 
 def caddy(network: Network, route: Route) -> None:
