@@ -12,14 +12,15 @@ use crate::contest::{self, Report};
 use crate::load::{self, IN_FLIGHT};
 use crate::nginx::{self, Service};
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::proxy::{Case, Front, HOST, PROXY_CORE};
+use crate::roo::Build;
 use crate::support::api::{Answer, request, send};
-use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::process::Process;
 use crate::support::wait::until;
-use crate::{cpu, ports, program, roo};
+use crate::{cpu, ports, program};
 
 pub const PAGE_BYTES: usize = 10_000;
 /// A response header with a new value each time that the upstream responds.
@@ -63,20 +64,30 @@ pub async fn fill(proxy: &str, get: impl AsyncFn() -> Result<Answer>) -> Result<
 pub async fn run(options: &Options) -> Result<String> {
     let (context, mut page) = (Context::new(), Page::start()?);
     let upstream = page.service.address;
-    let fronts =
-        [start_roo(&context, &page).await?, start_nginx(&context, upstream)?, start_varnish(&context, upstream)?];
-    let [roo, nginx, varnish] = &fronts;
-    for front in &fronts {
+    let mut roo = Vec::new();
+    for build in options.builds() {
+        roo.push(start_roo(&build, &context, &page).await?);
+    }
+    let certificate = Certificate::make(&context, HOST)?;
+    let mut nginx = Vec::new();
+    for build in options.peers.nginx_builds() {
+        nginx.push(start_nginx(build, &context, upstream, &certificate)?);
+    }
+    let varnish = if options.alone { None } else { Some(start_varnish(&context, upstream)?) };
+    let over_tls: Vec<&Front> = roo.iter().chain(&nginx).collect();
+    let over_plain_http: Vec<&Front> = roo.iter().chain(&varnish).collect();
+    let all: Vec<&Front> = over_tls.iter().copied().chain(&varnish).collect();
+    for front in &all {
         cpu::pin(&[front.server.id()?], PROXY_CORE)?;
     }
     // The loads name the port in `Host`, which may be part of a cache key.
     let get = |address: SocketAddr| request(Method::GET, &format!("{HOST}:{}", address.port()), "/", "");
-    for front in [roo, nginx] {
+    for front in &over_tls {
         let https = Https::trusting(&front.roots)?;
         let filled = fill(front.name, async || https.send(front.https, HOST, get(front.https)).await);
         filled.await.with_context(|| front.server.output())?;
     }
-    for front in [roo, varnish] {
+    for front in &over_plain_http {
         let filled = fill(front.name, async || send(front.http, get(front.http)).await);
         filled.await.with_context(|| front.server.output())?;
     }
@@ -84,34 +95,35 @@ pub async fn run(options: &Options) -> Result<String> {
     page.service.server.stop().await?;
 
     let mut report = Report::default();
-    for (row, case, peer) in [("10 KB over TLS", Case::Tls, nginx), ("10 KB over plain HTTP", Case::Plain, varnish)] {
+    for (row, case, fronts) in
+        [("10 KB over TLS", Case::Tls, over_tls), ("10 KB over plain HTTP", Case::Plain, over_plain_http)]
+    {
         let load = async |front: &Front| load::run(case, front, options.round()).await;
-        report.add(row, contest::measure(options, row, [roo, peer], load).await?);
+        report.add(row, contest::measure(options, row, fronts, load).await?);
     }
+    let proxies: Vec<_> = all.iter().map(|front| format!("{} {}", front.name, front.version)).collect();
     Ok(format!(
-        "\n### Cache\n\nBeside nginx {} and Varnish {}, each on one core. {IN_FLIGHT} connections request one cached page.\n\n{}",
-        nginx.version,
-        varnish.version,
+        "\n### Cache\n\n{}, each on one core. {IN_FLIGHT} connections request one cached page.\n\n{}",
+        proxies.join(", "),
         report.cpu("hit"),
     ))
 }
 
-async fn start_roo(context: &Context, page: &Page) -> Result<Front> {
-    let node = Start::new(context, "roo").spawn().await?;
+async fn start_roo(build: &Build, context: &Context, page: &Page) -> Result<Front> {
+    let node = build.start(context).spawn().await?;
     node.ready().await?;
     let route = page.route().to_string();
     for scheme in ["http", "https"] {
         until("the route is accepted", async || node.route(&format!("{HOST}:{scheme}"), &route).await).await?;
     }
-    roo::front(node).await
+    build.front(node).await
 }
 
-fn start_nginx(context: &Context, service: SocketAddr) -> Result<Front> {
-    let zone =
-        format!("proxy_cache_path {} keys_zone=pages:1m use_temp_path=off;", context.path("nginx-cache").display());
-    let upstreams = format!("{zone} {}", nginx::upstream(service));
+fn start_nginx(build: Peer, context: &Context, service: SocketAddr, certificate: &Certificate) -> Result<Front> {
+    let upstreams =
+        format!("proxy_cache_path cache keys_zone=pages:1m use_temp_path=off; {}", nginx::upstream(service));
     let directives = "proxy_cache pages; open_file_cache max=100;";
-    nginx::start_with_upstreams(context, &upstreams, &Certificate::make(context, HOST)?, directives)
+    nginx::start_with_upstreams(build, context, &upstreams, certificate, directives)
 }
 
 fn start_varnish(context: &Context, service: SocketAddr) -> Result<Front> {

@@ -9,6 +9,7 @@ use crate::cpu;
 use crate::load::{self, Answers, Target};
 use crate::options::Options;
 use crate::proxy::{Front, PROXY_CORE};
+use crate::roo::BASELINE;
 use crate::series::{Series, figure};
 use crate::server::Server;
 use crate::support::wait::until;
@@ -151,7 +152,7 @@ pub async fn measure_plain(options: &Options, row: &str, loads: &[(&Proxy, &Targ
         .await
 }
 
-/// The rows of a part. Roo is the first in each, and a peer may be missing from some.
+/// The rows of a part. Roo is the first in each, and a peer may be missing from some. The baseline does not count as a peer.
 #[derive(Default)]
 pub struct Report {
     rows: Vec<(String, Vec<Figures>)>,
@@ -200,20 +201,29 @@ impl Report {
                 names.push(figures.name);
             }
         }
-        let mut table = Table::new([&[title], &names[..], &["Roo / best peer"], more_headings].concat());
+        let has_baseline = names.contains(&BASELINE);
+        let ratio_headings: &[&str] =
+            if has_baseline { &["Roo / baseline", "Roo / best peer"] } else { &["Roo / best peer"] };
+        let mut table = Table::new([&[title], &names[..], ratio_headings, more_headings].concat());
         for (name, row) in self.rows.iter().filter(|(_, row)| !of(&row[0]).median().is_nan()) {
             let cells = names.iter().map(|name| {
                 let figures = row.iter().find(|figures| figures.name == *name);
                 figures.map(|figures| figure(of(figures).median())).unwrap_or_default()
             });
+            let ratio_to = |other: Option<&Series>| other.map(|other| of(&row[0]).over(other).to_string());
+            let baseline = row.iter().find(|figures| figures.name == BASELINE).map(of);
             let best = peers(row).map(of).min_by(|a, b| a.median().total_cmp(&b.median()));
-            let ratio = best.map(|best| of(&row[0]).over(best).to_string()).unwrap_or_default();
-            table.row([name.clone()].into_iter().chain(cells).chain([ratio]).chain(more_cells(row)));
+            let mut ratios = Vec::new();
+            if has_baseline {
+                ratios.push(ratio_to(baseline).unwrap_or_default());
+            }
+            ratios.push(ratio_to(best).unwrap_or_default());
+            table.row([name.clone()].into_iter().chain(cells).chain(ratios).chain(more_cells(row)));
         }
         table
     }
 }
 
 fn peers(row: &[Figures]) -> impl Iterator<Item = &Figures> {
-    row.iter().skip(1).filter(|figures| !figures.is_incomparable)
+    row.iter().skip(1).filter(|figures| !figures.is_incomparable && figures.name != BASELINE)
 }

@@ -14,6 +14,7 @@ use tokio::process::Command;
 use crate::contest::{self, Report};
 use crate::load::Answers;
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::program;
 use crate::proxy::{Front, HOST, LOAD_CORE};
 use crate::series::{Series, figure};
@@ -35,17 +36,15 @@ struct Timing {
     micros: u64,
 }
 
-/// Measures Roo, nginx and HAProxy, if `fronts` begins with them; gives a part of a section in Markdown. The other peers
-/// cannot sustain this load.
+/// Measures all proxies but Traefik and Caddy, which cannot sustain this load; gives a part of a section in Markdown.
 pub async fn run(options: &Options, context: &Context, fronts: &[Front]) -> Result<String> {
-    let Some(fronts) =
-        fronts.first_chunk::<3>().filter(|[_, second, third]| (second.name, third.name) == ("nginx", "HAProxy"))
-    else {
-        return Ok("\nLatency is left out: it needs nginx and HAProxy.\n".to_owned());
+    let Some(nginx) = fronts.iter().find(|front| front.name == Peer::Nginx.name()) else {
+        return Ok("\nLatency is left out: it needs nginx.\n".to_owned());
     };
+    let fronts = fronts.iter().filter(|front| ![Peer::Traefik.name(), Peer::Caddy.name()].contains(&front.name));
     let mut most = Series::default();
     for _ in 0..3 {
-        most.push(paced(&fronts[1], UNREACHABLE_RATE, Duration::from_secs(1), context).await?.len() as f64);
+        most.push(paced(nginx, UNREACHABLE_RATE, Duration::from_secs(1), context).await?.len() as f64);
     }
     let rate = (most.median() * LOAD / f64::from(CLIENTS)).max(1.0).round();
     let row = format!("HTTP/1.1 over TLS at {} requests/s", figure(rate * f64::from(CLIENTS)));

@@ -16,6 +16,9 @@
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
 //! Everything runs on loopback, rounds of the programs alternate, and what is printed is a section for
 //! BENCHMARKS.md. `ROO_BIN` names the binary; without it the release build of this workspace is used.
+//!
+//! `--baseline BINARY` measures a second binary of Roo in the same rounds, such as a build without a profile. `--alone` leaves
+//! out all peers, which is how `make pgo` trains.
 
 mod application;
 mod cache;

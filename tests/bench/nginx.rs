@@ -36,38 +36,47 @@ impl Service {
              }}",
             large.display()
         );
-        Ok(Self { address, server: spawn(context, "service", &config)? })
+        Ok(Self { address, server: spawn_as(Peer::Nginx, context, "service", &config)? })
     }
 }
 
-/// nginx as a proxy in front of `service`.
-pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, logs: Logs) -> Result<Front> {
+/// A `build` of nginx as a proxy in front of `service`.
+pub fn start(
+    build: Peer,
+    context: &Context,
+    service: SocketAddr,
+    certificate: &Certificate,
+    logs: Logs,
+) -> Result<Front> {
     let log = match logs {
         Logs::Off => String::new(),
-        Logs::On => format!("access_log {} combined buffer=64k flush=1s;", log_file(context, "nginx").display()),
+        Logs::On => format!("access_log {} combined buffer=64k flush=1s;", log_file(context, build.name()).display()),
     };
-    start_with(context, service, certificate, &log)
+    let directives = format!("{log} location {LARGE_PATH} {{ {PROXY_PASS} {LARGE_BUFFERS} }}");
+    start_with(build, context, service, certificate, &directives)
 }
 
 /// As [`start`], with more `directives` in its `server` block.
 pub fn start_with(
+    build: Peer,
     context: &Context,
     service: SocketAddr,
     certificate: &Certificate,
     directives: &str,
 ) -> Result<Front> {
-    start_with_upstreams(context, &upstream(service), certificate, directives)
+    start_with_upstreams(build, context, &upstream(service), certificate, directives)
 }
 
 /// As [`start_with`]. `upstreams` must include the block of [`upstream`].
 pub fn start_with_upstreams(
+    build: Peer,
     context: &Context,
     upstreams: &str,
     certificate: &Certificate,
     directives: &str,
 ) -> Result<Front> {
     let [http, https] = ports::free()?;
-    let version = version();
+    let version = program::version(&build.path(), "-v");
     // Since 1.25.1 it is a directive.
     let http2 = if peers::numbers(&version) < vec![1, 25, 1] { " http2" } else { "; http2 on" };
     let config = format!(
@@ -84,8 +93,8 @@ pub fn start_with_upstreams(
         certificate = certificate.certificate.display(),
         key = certificate.key.display(),
     );
-    let server = spawn(context, "nginx", &config)?;
-    Ok(Front { name: "nginx", version, server, http, https, roots: certificate.pem.clone() })
+    let server = spawn(build, context, &config)?;
+    Ok(Front { name: build.name(), version, server, http, https, roots: certificate.pem.clone() })
 }
 
 /// The body of a `location` that forwards to [`upstream`].
@@ -98,15 +107,24 @@ pub const PROXY_PASS: &str = "
     proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
     proxy_set_header X-Forwarded-Proto $scheme;";
 
+/// For a `location` with bodies of 60 KB or more. With buffers of 256 KB for responses, nginx takes no less CPU time.
+pub const LARGE_BUFFERS: &str = "
+    proxy_buffer_size 64k;
+    proxy_buffers 8 64k;
+    proxy_max_temp_file_size 0;
+    client_body_buffer_size 256k;
+    proxy_request_buffering off;";
+
 pub fn upstream(service: SocketAddr) -> String {
     format!("upstream service {{ server {service}; keepalive 64; keepalive_requests 1000000000; }}")
 }
 
-pub fn version() -> String {
-    program::version(&Peer::Nginx.path(), "-v")
+/// Starts a `build` of nginx with these `servers` in its configuration.
+pub fn spawn(build: Peer, context: &Context, servers: &str) -> Result<Server> {
+    spawn_as(build, context, build.name(), servers)
 }
 
-/// As [`support::nginx::spawn`], with the selected copy and 4,096 connections.
-pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
-    support::nginx::spawn(context, &Peer::Nginx.path(), name, 4096, servers)
+/// As [`support::nginx::spawn`], with 4,096 connections.
+fn spawn_as(build: Peer, context: &Context, name: &str, servers: &str) -> Result<Server> {
+    support::nginx::spawn(context, &build.path(), name, 4096, servers)
 }

@@ -1,10 +1,12 @@
 //! What the command line asks for.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::instructions::callgrind;
 use crate::peers::{Peer, Places, Selection};
 use crate::program;
+use crate::roo::Build;
 
 /// A part of the benchmark, by its name on the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +69,22 @@ impl Part {
         // Last, since it ends the run if a count is above its limit.
         Self::Instructions,
     ];
+    /// The parts that can measure a second binary of Roo.
+    const WITH_BASELINE: [Self; 13] = [
+        Self::Proxy,
+        Self::Everyday,
+        Self::Visitors,
+        Self::Application,
+        Self::Http3,
+        Self::Memory,
+        Self::AccessLog,
+        Self::Policies,
+        Self::Sso,
+        Self::Tcp,
+        Self::Php,
+        Self::Cache,
+        Self::Store,
+    ];
     /// What much of something costs.
     const SCALE: [Self; 4] = [Self::Keys, Self::Overwrites, Self::Watchers, Self::Learners];
 
@@ -103,13 +121,12 @@ impl Part {
 
     /// The peer without which the part has nothing to show.
     pub fn compared_with(self) -> Option<Peer> {
-        match self {
-            Self::Sso => Some(Peer::Traefik),
-            Self::Tcp => Some(Peer::Haproxy),
-            Self::Php | Self::Cache => Some(Peer::Nginx),
-            Self::Issuing | Self::Domains => Some(Peer::Caddy),
-            _ => None,
-        }
+        matches!(self, Self::Issuing | Self::Domains).then_some(Peer::Caddy)
+    }
+
+    /// Whether the part cannot run without etcd.
+    fn needs_etcd(self) -> bool {
+        matches!(self, Self::Cluster | Self::Keys | Self::Watchers)
     }
 
     /// The parts that a word on the command line stands for; none if it is unknown.
@@ -132,6 +149,10 @@ pub struct Options {
     /// Only shows that everything works: one short round.
     pub quick: bool,
     pub peers: Selection,
+    /// Leaves out all peers, also etcd and Varnish.
+    pub alone: bool,
+    /// A second binary of Roo, which is measured in the same rounds.
+    baseline: Option<PathBuf>,
     /// Instead of the default sizes of the parts `names` and `learners`.
     pub names: Option<usize>,
     pub learners: Option<usize>,
@@ -140,7 +161,7 @@ pub struct Options {
 }
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
-                     \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
+                     \x20      [--without nginx|haproxy|traefik|caddy]... [--alone] [--baseline BINARY] [--names N] [--learners N]\n\
                      parts: proxy, everyday, visitors, application, http3, memory, access-log, instructions, sampling, policies, sso, tcp, php, cache, wake, discovery, names, \
                      certificates, issuing, domains, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
@@ -150,9 +171,22 @@ impl Options {
         let mut arguments = arguments.into_iter();
         let (mut parts, mut rounds, mut seconds, mut quick) = (Vec::new(), None, None, false);
         let (mut without, mut names, mut learners) = (Vec::new(), None, None);
+        let mut alone = false;
+        let mut baseline = None;
+        let mut given = String::new();
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
                 "--quick" => quick = true,
+                "--alone" => {
+                    alone = true;
+                    without.extend(Peer::ALL);
+                    given.push_str(" --alone");
+                }
+                "--baseline" => {
+                    let path = arguments.next().unwrap_or_default();
+                    baseline = Some(binary(&argument, &path)?);
+                    given.push_str(&format!(" --baseline {path}"));
+                }
                 // cargo's own addition
                 "--bench" => {}
                 "--rounds" => rounds = Some(positive(&argument, arguments.next())?),
@@ -160,8 +194,13 @@ impl Options {
                 "--names" => names = Some(positive(&argument, arguments.next())?),
                 "--learners" => learners = Some(positive(&argument, arguments.next())?),
                 "--without" => {
-                    let peer = arguments.next().and_then(|name| Peer::of_program(&name));
-                    without.push(peer.ok_or_else(|| format!("--without needs the name of a peer\n{USAGE}"))?);
+                    let program = arguments.next().unwrap_or_default();
+                    let peers = Peer::of_program(&program);
+                    if peers.is_empty() {
+                        return Err(format!("--without needs the name of a peer\n{USAGE}"));
+                    }
+                    without.extend(peers);
+                    given.push_str(&format!(" --without {program}"));
                 }
                 other => match Part::named(other) {
                     none if none.is_empty() => return Err(format!("unknown argument `{other}`\n{USAGE}")),
@@ -174,12 +213,10 @@ impl Options {
         }
         let rounds = rounds.unwrap_or(if quick { 1 } else { 5 });
         let seconds = seconds.unwrap_or(if quick { 1 } else { 2 }) as u64;
-        let given = (without.iter().map(|peer| format!(" --without {}", peer.program())))
-            .chain(names.map(|count| format!(" --names {count}")))
-            .chain(learners.map(|count| format!(" --learners {count}")))
-            .collect();
+        given.extend(names.map(|count| format!(" --names {count}")));
+        given.extend(learners.map(|count| format!(" --learners {count}")));
         let peers = Selection::new(&Places::of_this_machine(), &without);
-        Ok(Self { parts, rounds, seconds, quick, peers, names, learners, given })
+        Ok(Self { parts, rounds, seconds, quick, peers, alone, baseline, names, learners, given })
     }
 
     /// Whether a part is to be run.
@@ -187,8 +224,30 @@ impl Options {
         self.parts.contains(&part)
     }
 
+    /// The binaries of Roo to measure: the one under test, and then that of `--baseline`.
+    pub fn builds(&self) -> Vec<Build> {
+        let mut builds = vec![Build::under_test()];
+        builds.extend(self.baseline.clone().map(Build::baseline));
+        builds
+    }
+
+    /// Checks that each part can do what `--alone` and `--baseline` ask for.
+    fn check_parts(&self) -> Result<(), String> {
+        for part in &self.parts {
+            if self.alone && part.needs_etcd() {
+                return Err(format!("the part `{}` needs etcd: name other parts, or leave out --alone", part.name()));
+            }
+            if self.baseline.is_some() && !Part::WITH_BASELINE.contains(part) {
+                let parts = Part::WITH_BASELINE.map(Part::name).join(", ");
+                return Err(format!("the part `{}` cannot measure a --baseline. These can: {parts}", part.name()));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that this machine can run it; the error tells what to do.
     pub fn check(&self) -> Result<(), String> {
+        self.check_parts()?;
         let mut programs = Vec::new();
         // nginx is also the upstream, so it is needed even if it is left out as a peer.
         if [Part::Proxy, Part::Everyday, Part::Visitors, Part::AccessLog].into_iter().any(|part| self.wants(part)) {
@@ -209,14 +268,16 @@ impl Options {
         if self.wants(Part::Instructions) {
             programs.extend(["nginx", "h2load", "valgrind", "callgrind_control", "taskset"]);
         }
-        if self.wants(Part::Sso) && self.peers.has(Peer::Traefik) {
-            programs.extend(["nginx", "h2load", "taskset", "oauth2-proxy"]);
+        if self.wants(Part::Sso) {
+            programs.extend(["nginx", "h2load", "taskset"]);
+            programs.extend(self.peers.has(Peer::Traefik).then_some("oauth2-proxy"));
         }
-        if [Part::Policies, Part::Tcp, Part::Php, Part::Names, Part::Domains].into_iter().any(|part| self.wants(part)) {
+        let loaded_by_wrk = [Part::Policies, Part::Tcp, Part::Php, Part::Cache, Part::Names, Part::Domains];
+        if loaded_by_wrk.into_iter().any(|part| self.wants(part)) {
             programs.extend(["nginx", "wrk", "taskset"]);
         }
-        if self.wants(Part::Cache) {
-            programs.extend(["nginx", "varnishd", "wrk", "taskset"]);
+        if self.wants(Part::Cache) && !self.alone {
+            programs.push("varnishd");
         }
         if self.wants(Part::Issuing) || self.wants(Part::Domains) {
             programs.push("pebble");
@@ -224,8 +285,9 @@ impl Options {
         if self.wants(Part::Learners) {
             programs.push("ss");
         }
-        if [Part::Store, Part::Cluster, Part::Keys, Part::Watchers].into_iter().any(|part| self.wants(part)) {
-            programs.extend(["etcd", "findmnt"]);
+        if self.wants(Part::Store) || self.parts.iter().any(|part| part.needs_etcd()) {
+            programs.push("findmnt");
+            programs.extend((!self.alone).then_some("etcd"));
         }
         if programs.contains(&"nginx") {
             Places::of_this_machine().check_nginx()?;
@@ -257,6 +319,15 @@ impl Options {
             self.rounds, self.seconds, self.given
         )
     }
+}
+
+/// Cargo runs a benchmark in `tests/`, so a relative path is resolved from the workspace's root.
+fn binary(flag: &str, path: &str) -> Result<PathBuf, String> {
+    let binary = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).join(path);
+    if !binary.is_file() {
+        return Err(format!("{flag} needs the path of a binary of Roo, but `{path}` is no file\n{USAGE}"));
+    }
+    Ok(binary)
 }
 
 fn positive(flag: &str, value: Option<String>) -> Result<usize, String> {

@@ -9,7 +9,9 @@ use crate::cache::{self, PAGE_BYTES, STAMP};
 use crate::contest::{self, Proxy, Report};
 use crate::load::{IN_FLIGHT, Target};
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::proxy::LOAD_CORE;
+use crate::roo::Build;
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::fpm::Fpm;
@@ -72,7 +74,13 @@ impl Site {
 pub async fn run(options: &Options) -> Result<String> {
     let context = Context::new();
     let site = Site::start(&context)?;
-    let proxies = [start_roo(&context, &site).await?, start_nginx(&context, &site)?];
+    let mut proxies = Vec::new();
+    for build in options.builds() {
+        proxies.push(start_roo(&build, &context, &site).await?);
+    }
+    for build in options.peers.nginx_builds() {
+        proxies.push(start_nginx(build, &context, &site)?);
+    }
     cpu::pin(&[site.fpm.process.id()], LOAD_CORE)?;
     let cached = Target::new(CACHED_HOST, PERMALINK);
     for proxy in &proxies {
@@ -86,27 +94,26 @@ pub async fn run(options: &Options) -> Result<String> {
         ("permalink, Unix socket", Target::new(UNIX_HOST, PERMALINK)),
         ("a cache hit of 10 KB on a PHP route", cached),
     ] {
-        let loads = proxies.each_ref().map(|proxy| (proxy, &target));
+        let loads: Vec<_> = proxies.iter().map(|proxy| (proxy, &target)).collect();
         contest::wait_until_served(&loads).await?;
         report.add(row, contest::measure_plain(options, row, &loads).await?);
     }
     Ok(format!(
-        "\n### PHP\n\nBeside nginx {}, each with one worker, in front of the same PHP-FPM. {IN_FLIGHT} connections request a page of \
-         1 KiB. Both look the script up on disk, and connect for each request. The cache hit is for a permalink; nginx has \
+        "\n### PHP\n\nEach proxy has one worker, in front of the same PHP-FPM. {IN_FLIGHT} connections request a page of \
+         1 KiB. All look the script up on disk, and connect for each request. The cache hit is for a permalink; nginx has \
          `fastcgi_cache` and `open_file_cache`.\n\n{}",
-        nginx::version(),
         report.cpu("request"),
     ))
 }
 
-async fn start_roo(context: &Context, site: &Site) -> Result<Proxy> {
-    let node = site.allow(Start::new(context, "roo"))?.spawn().await?;
+async fn start_roo(build: &Build, context: &Context, site: &Site) -> Result<Proxy> {
+    let node = site.allow(build.start(context))?.spawn().await?;
     node.ready().await?;
     site.write_routes(&node).await?;
-    Ok(Proxy { name: "Roo", address: node.http, server: node.process.into() })
+    Ok(build.proxy(node))
 }
 
-fn start_nginx(context: &Context, site: &Site) -> Result<Proxy> {
+fn start_nginx(build: Peer, context: &Context, site: &Site) -> Result<Proxy> {
     let [address] = ports::free()?;
     let params = NGINX_PARAMS.replace(',', "; fastcgi_param");
     let (tcp, unix) = (site.fpm.address.to_string(), format!("unix:{}", site.fpm.socket.display()));
@@ -130,5 +137,5 @@ fn start_nginx(context: &Context, site: &Site) -> Result<Proxy> {
         )
     });
     let config = format!("fastcgi_cache_path cache keys_zone=pages:1m use_temp_path=off; {}", servers.concat());
-    Ok(Proxy { name: "nginx", address, server: nginx::spawn(context, "nginx", &config)? })
+    Ok(Proxy { name: build.name(), address, server: nginx::spawn(build, context, &config)? })
 }

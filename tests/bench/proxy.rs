@@ -9,17 +9,17 @@ use http::Method;
 use crate::certificate::Certificate;
 use crate::contest::{self, Report};
 use crate::cpu;
+use crate::haproxy::Buffers;
 use crate::load;
 use crate::nginx::{self, Service};
 use crate::options::Options;
 use crate::peers::Peer;
 use crate::server::Server;
 use crate::support::api::{request, send};
-use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::wait::until;
-use crate::{caddy, haproxy, idle, latency, roo, traefik};
+use crate::{caddy, haproxy, idle, latency, traefik};
 
 /// The name that clients ask for. The load generators look it up, and every system has it.
 pub const HOST: &str = "localhost";
@@ -89,7 +89,7 @@ impl Setup {
     fn peers(self) -> &'static [Peer] {
         match self {
             Self::Default => &Peer::ALL,
-            Self::AccessLog => &[Peer::Nginx, Peer::Haproxy],
+            Self::AccessLog => &[Peer::Nginx, Peer::CondaNginx, Peer::Haproxy],
             // The packaged nginx and HAProxy are built without QUIC.
             Self::Http3 => &[Peer::Traefik, Peer::Caddy],
         }
@@ -109,15 +109,21 @@ impl Setup {
 pub async fn start(options: &Options, context: &Context, service: &Service, setup: Setup) -> Result<Vec<Front>> {
     let (certificate, upstream) = (Certificate::make(context, HOST)?, service.address);
     let (logs, http3) = (if setup == Setup::AccessLog { Logs::On } else { Logs::Off }, setup == Setup::Http3);
-    let start = roo::logging(Start::new(context, "roo").args(http3.then_some("--http3")), context, logs)?;
-    let mut fronts = vec![roo::start_by(start, upstream).await?];
+    let mut fronts = Vec::new();
+    for build in options.builds() {
+        let start = build.start_logging(context, logs)?.args(http3.then_some("--http3"));
+        fronts.push(build.spawn_front(start, upstream).await?);
+    }
     for peer in setup.peers().iter().filter(|peer| options.peers.has(**peer)) {
         fronts.push(match peer {
-            Peer::Nginx => nginx::start(context, upstream, &certificate, logs)?,
-            Peer::Haproxy => haproxy::start(context, upstream, &certificate, logs)?,
+            Peer::Nginx | Peer::CondaNginx => nginx::start(*peer, context, upstream, &certificate, logs)?,
+            Peer::Haproxy => haproxy::start(Buffers::Default, context, upstream, &certificate, logs, "")?,
             Peer::Traefik => traefik::start(context, upstream, &certificate, http3)?,
             Peer::Caddy => caddy::start(context, upstream, &certificate, http3)?,
         });
+    }
+    if setup == Setup::Default && options.peers.has(Peer::Haproxy) {
+        fronts.push(haproxy::start(Buffers::Large, context, upstream, &certificate, logs, "")?);
     }
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
     for front in &fronts {
@@ -151,13 +157,13 @@ pub async fn run(options: &Options, setup: Setup) -> Result<String> {
 /// Checks that each proxy has written its log.
 fn ensure_lines(context: &Context, fronts: &[Front]) -> Result<()> {
     for name in fronts.iter().map(|front| front.name) {
-        let bytes = std::fs::metadata(log_file(context, &name.to_lowercase())).map_or(0, |file| file.len());
+        let bytes = std::fs::metadata(log_file(context, name)).map_or(0, |file| file.len());
         ensure!(bytes > 100_000, "{name} has written {bytes} bytes to its log");
     }
     Ok(())
 }
 
-/// Where a proxy writes its log.
+/// Where the proxy of this name writes its log.
 pub fn log_file(context: &Context, name: &str) -> PathBuf {
     context.path(&format!("{name}.access"))
 }

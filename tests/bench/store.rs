@@ -19,7 +19,7 @@ use crate::support::api::{request, send};
 use crate::support::context::Context;
 use crate::support::wait::until;
 use crate::table::Table;
-use crate::{cpu, etcd, machine, roo};
+use crate::{cpu, etcd, machine};
 
 /// Concurrent clients, where there is more than one.
 const CLIENTS: usize = 64;
@@ -208,22 +208,28 @@ struct Figures {
 
 /// Measures; gives a section in Markdown.
 pub async fn run(options: &Options) -> Result<String> {
-    let mut table = Table::new(["", "Roo", "etcd", "Roo / etcd"]);
     let context = Context::new();
     let kind = machine::file_system(context.dir())?;
     let floor = [machine::sync_time(context.dir())?, machine::round_trip()?];
-    compare(options, &mut table, "1 node", [roo::cluster(&context, 1).await?, etcd::cluster::<1>(&context)?]).await?;
-    let context = Context::new();
-    compare(options, &mut table, "3 nodes", [roo::cluster(&context, 3).await?, etcd::cluster::<3>(&context)?]).await?;
+    let mut names: Vec<_> = options.builds().iter().map(|build| build.name).collect();
+    names.extend((!options.alone).then_some("etcd"));
+    let mut headings = vec![String::new()];
+    headings.extend(names.iter().map(ToString::to_string));
+    headings.extend(names[1..].iter().map(|other| format!("Roo / {other}")));
+    let mut table = Table::new(headings);
+    compare::<1>(options, &mut table, "1 node").await?;
+    compare::<3>(options, &mut table, "3 nodes").await?;
     let mut text = "\n### Store\n\n".to_owned();
+    if !options.alone {
+        write!(text, "Beside etcd {}. ", etcd::version())?;
+    }
     writeln!(
         text,
-        "Beside etcd {}, both over HTTP (etcd by its JSON gateway), values of {} bytes, same client program, all data \
+        "Calls over HTTP (etcd by its JSON gateway), values of {} bytes, same client program, all data \
          on one disk ({kind}), nodes on loopback sharing all cores with the clients. One writer asks the leader, \
          {CLIENTS} clients are spread over all nodes; reads are linearizable. Roo checks a token and its nodes speak \
          mutual TLS; etcd does neither. CPU is that of all nodes. The least a write can take here, before the run: \
          {:.3} ms for an fdatasync after an append of 4 KiB, {:.3} ms for a byte there and back over loopback.\n",
-        etcd::version(),
         client::value().len(),
         floor[0],
         floor[1],
@@ -232,18 +238,27 @@ pub async fn run(options: &Options) -> Result<String> {
     Ok(text)
 }
 
-/// Measures both stores in all cases and adds rows for clusters of this `size`.
-async fn compare(options: &Options, table: &mut Table, size: &str, stores: [Store; 2]) -> Result<()> {
+/// Measures clusters of `NODES` nodes in all cases, and adds their rows under the name `size`.
+async fn compare<const NODES: usize>(options: &Options, table: &mut Table, size: &str) -> Result<()> {
+    let builds = options.builds();
+    let contexts: Vec<_> = builds.iter().map(|_| Context::new()).collect();
+    let mut stores = Vec::new();
+    for (build, context) in builds.iter().zip(&contexts) {
+        stores.push(build.cluster(context, NODES.try_into()?).await?);
+    }
+    if !options.alone {
+        stores.push(etcd::cluster::<NODES>(&contexts[0])?);
+    }
     for store in &stores {
         client::prepare(store.leader().await?, &store.dialect).await.with_context(|| store.name)?;
     }
     for case in Case::ALL {
-        let [roo, etcd] = measure(options, size, case, &stores).await?;
+        let all = measure(options, size, case, &stores).await?;
         let mut row = |what: &str, of: fn(&Figures) -> &Series, digits: usize| {
-            let (mine, theirs) = (of(&roo), of(&etcd));
-            let cell = |series: &Series| format!("{:.digits$}", series.median());
-            let name = format!("{size}, {}: {what}", case.name());
-            table.row([name, cell(mine), cell(theirs), mine.over(theirs).to_string()]);
+            let mut cells = vec![format!("{size}, {}: {what}", case.name())];
+            cells.extend(all.iter().map(|figures| format!("{:.digits$}", of(figures).median())));
+            cells.extend(all[1..].iter().map(|other| of(&all[0]).over(of(other)).to_string()));
+            table.row(cells);
         };
         let (rate, cpu) = match case {
             Case::Readers | Case::StaleReaders => ("reads/s", "CPU ms per 1,000 reads"),
@@ -257,8 +272,8 @@ async fn compare(options: &Options, table: &mut Table, size: &str, stores: [Stor
 }
 
 /// Loads the stores in turn, round by round.
-async fn measure(options: &Options, size: &str, case: Case, stores: &[Store; 2]) -> Result<[Figures; 2]> {
-    let mut all: [Figures; 2] = Default::default();
+async fn measure(options: &Options, size: &str, case: Case, stores: &[Store]) -> Result<Vec<Figures>> {
+    let mut all: Vec<_> = stores.iter().map(|_| Figures::default()).collect();
     for round in 1..=options.rounds {
         for (store, figures) in stores.iter().zip(&mut all) {
             tokio::time::sleep(PAUSE).await;

@@ -11,44 +11,46 @@ use crate::nginx::Service;
 use crate::options::Options;
 use crate::peers::Peer;
 use crate::proxy::{HOST, LARGE_PATH, LOAD_CORE};
-use crate::support::cluster::Start;
+use crate::roo::Build;
 use crate::support::context::Context;
 use crate::support::process::Process;
 use crate::support::wait::until;
-use crate::{cpu, ports, program};
+use crate::{cpu, ports};
 
 /// Measures, and returns a section in Markdown.
 pub async fn run(options: &Options) -> Result<String> {
     let context = Context::new();
     let service = Service::start(&context)?;
-    let proxies = [
-        roo(&context, service.address).await?,
-        haproxy(&context, service.address, "HAProxy", "")?,
-        haproxy(&context, service.address, "HAProxy with splice", "option splice-response")?,
-    ];
+    let mut proxies = Vec::new();
+    for build in options.builds() {
+        proxies.push(roo(&build, &context, service.address).await?);
+    }
+    if options.peers.has(Peer::Haproxy) {
+        proxies.push(haproxy(&context, service.address, "HAProxy", "")?);
+        proxies.push(haproxy(&context, service.address, "HAProxy with splice", "option splice-response")?);
+    }
     let (download, connection) = (Target::new(HOST, LARGE_PATH), Target { closes: true, ..Target::new(HOST, "/") });
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
     let mut report = Report::default();
     for (row, target) in [("download of 1 MiB", &download), ("connection with one small request", &connection)] {
-        let loads = proxies.each_ref().map(|proxy| (proxy, target));
+        let loads: Vec<_> = proxies.iter().map(|proxy| (proxy, target)).collect();
         contest::wait_until_served(&loads).await?;
         report.add(row, contest::measure_plain(options, row, &loads).await?);
     }
     let table = report.cpu("request");
     Ok(format!(
-        "\n### TCP\n\nBeside HAProxy {} in TCP mode, each with one worker. {IN_FLIGHT} connections download 1 MiB responses, or carry one \
-         small request each.\n\n{table}",
-        program::version(&Peer::Haproxy.path(), "-v"),
+        "\n### TCP\n\nEach proxy has one worker, and HAProxy is in TCP mode. {IN_FLIGHT} connections download 1 MiB responses, or carry one \
+         small request each.\n\n{table}"
     ))
 }
 
-async fn roo(context: &Context, service: SocketAddr) -> Result<Proxy> {
-    let node = Start::new(context, "roo").spawn().await?;
+async fn roo(build: &Build, context: &Context, service: SocketAddr) -> Result<Proxy> {
+    let node = build.start(context).spawn().await?;
     node.ready().await?;
     let [address] = ports::free()?;
     let (key, route) = (format!("*:{}:tcp", address.port()), format!("tcp://{service}"));
     until("the route is accepted", async || node.route(&key, &route).await).await?;
-    Ok(Proxy { name: "Roo", server: node.process.into(), address })
+    Ok(Proxy { address, ..build.proxy(node) })
 }
 
 fn haproxy(context: &Context, service: SocketAddr, name: &'static str, option: &str) -> Result<Proxy> {

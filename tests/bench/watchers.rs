@@ -11,11 +11,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::options::Options;
+use crate::roo::Build;
 use crate::series::Series;
 use crate::store::{Dialect, Store};
 use crate::support::context::Context;
 use crate::table::Table;
-use crate::{client, cpu, etcd, machine, roo};
+use crate::{client, cpu, etcd, machine};
 
 const WATCHERS: usize = 10_000;
 const QUICK_WATCHERS: usize = 100;
@@ -42,7 +43,7 @@ pub async fn run(options: &Options) -> Result<String> {
     let (mut roo, mut etcd) = (Figures::default(), Figures::default());
     for _ in 0..options.rounds {
         let context = Context::new();
-        measure(roo::cluster(&context, 1).await?, count, &mut roo).await.context("Roo")?;
+        measure(Build::under_test().cluster(&context, 1).await?, count, &mut roo).await.context("Roo")?;
         measure(etcd::cluster::<1>(&context)?, count, &mut etcd).await.context("etcd")?;
     }
     let mut table = Table::new(["", "Roo", "etcd", "Roo / etcd"]);

@@ -11,6 +11,9 @@ use crate::support::context::Context;
 use crate::support::peers::{Peer, Places, Selection};
 use crate::support::{Result, ensure};
 
+const DEBUG_NGINX: &str =
+    r#"echo nginx/1.31.1 >&2; [ "$1" != -V ] || echo configure arguments: --with-debug --with-threads >&2"#;
+
 /// Installs shell scripts as `(path, body)`.
 fn places(context: &Context, programs: &[(&str, &str)]) -> Result<Places> {
     for (path, body) in programs {
@@ -27,7 +30,7 @@ fn the_newest_working_copy_is_selected_and_the_others_are_named() -> Result<()> 
     let context = Context::new();
     let programs = [
         ("sbin/nginx", "echo nginx version: nginx/1.32.0 >&2"),
-        ("tools/nginx/bin/nginx", "echo nginx version: nginx/1.31.1 >&2"),
+        ("tools/nginx-release/bin/nginx", "echo nginx version: nginx/1.31.1 >&2"),
         ("sbin/haproxy", "echo HAProxy version 2.6.12-1+deb12u1 2023/12/16"),
         ("tools/traefik/bin/traefik", "echo libssl.so.3.5: cannot open shared object file >&2; exit 127"),
         ("bin/caddy", "echo 2.6.2"),
@@ -38,11 +41,12 @@ fn the_newest_working_copy_is_selected_and_the_others_are_named() -> Result<()> 
     assert_eq!(
         selection.report(),
         "- Peers: nginx 1.32.0 (system), HAProxy 2.6.12 (system), Caddy 2.11.2 (conda-forge)\n\
-         - Left out: nginx 1.31.1 (conda-forge): not the newest; \
+         - Left out: nginx 1.31.1 (built from source): not the newest; \
+         conda-nginx from conda-forge: not installed (run `misc/install.sh bench` with micromamba); \
          Traefik from conda-forge: not installed (run `misc/install.sh bench` with micromamba); \
          Caddy 2.6.2 (system): not the newest\n"
     );
-    assert_eq!(Peer::ALL.map(|peer| selection.has(peer)), [true, true, false, true]);
+    assert_eq!(Peer::ALL.map(|peer| selection.has(peer)), [true, false, true, false, true]);
     assert_eq!(places.copies(Peer::Caddy).pop().map(|copy| copy.path), Some(context.path("tools/caddy/bin/caddy")));
     Ok(())
 }
@@ -52,9 +56,10 @@ fn missing_and_excluded_peers_are_reported_with_their_reason() -> Result<()> {
     let context = Context::new();
     let places = places(&context, &[("sbin/nginx", "echo nginx/1.22.1"), ("bin/caddy", "echo 2.6.2")])?;
     assert_eq!(
-        Selection::new(&places, &[Peer::Traefik, Peer::Caddy]).report(),
+        Selection::new(&places, &[Peer::CondaNginx, Peer::Traefik, Peer::Caddy]).report(),
         "- Peers: nginx 1.22.1 (system)\n\
-         - Left out: HAProxy: not installed (run `misc/install.sh bench`); Traefik: by --without; Caddy: by --without\n"
+         - Left out: conda-nginx: by --without; HAProxy: not installed (run `misc/install.sh bench`); \
+         Traefik: by --without; Caddy: by --without\n"
     );
     assert!(Selection::new(&places, &Peer::ALL).report().starts_with("- Peers: none\n"));
     Ok(())
@@ -63,8 +68,7 @@ fn missing_and_excluded_peers_are_reported_with_their_reason() -> Result<()> {
 #[test]
 fn a_debug_build_of_nginx_is_refused_even_if_it_is_newer() -> Result<()> {
     let context = Context::new();
-    let debug = r#"echo nginx/1.31.1 >&2; [ "$1" != -V ] || echo configure arguments: --with-debug --with-threads >&2"#;
-    let only_debug = places(&context, &[("sbin/nginx", debug)])?;
+    let only_debug = places(&context, &[("sbin/nginx", DEBUG_NGINX)])?;
     assert!(!Selection::new(&only_debug, &[]).has(Peer::Nginx));
     assert_eq!(
         only_debug.check_nginx().unwrap_err(),
@@ -76,6 +80,22 @@ fn a_debug_build_of_nginx_is_refused_even_if_it_is_newer() -> Result<()> {
     let report = Selection::new(&both, &[]).report();
     let expected = "- Peers: nginx 1.22.1 (built from source)\n- Left out: nginx 1.31.1 (system): a debug build;";
     assert!(report.starts_with(expected), "{report}");
+    Ok(())
+}
+
+#[test]
+fn the_nginx_of_conda_forge_runs_beside_the_other_although_it_is_a_debug_build() -> Result<()> {
+    let context = Context::new();
+    let programs = [("tools/nginx/bin/nginx", DEBUG_NGINX), ("tools/nginx-release/bin/nginx", "echo nginx/1.22.1 >&2")];
+    let places = places(&context, &programs)?;
+
+    let selection = Selection::new(&places, &[]);
+    assert_eq!(selection.nginx_builds(), [Peer::Nginx, Peer::CondaNginx]);
+    let report = selection.report();
+    let expected = "- Peers: nginx 1.22.1 (built from source), conda-nginx 1.31.1 (conda-forge)\n";
+    assert!(report.starts_with(expected), "{report}");
+
+    assert_eq!(Selection::new(&places, &Peer::of_program("nginx")).nginx_builds(), []);
     Ok(())
 }
 

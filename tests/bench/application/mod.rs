@@ -51,8 +51,8 @@ pub async fn run(options: &Options) -> Result<String> {
     let proxies: Vec<_> = fronts.iter().map(|front| format!("{} {}", front.name, front.version)).collect();
     let mut section = format!(
         "\n### Application traffic\n\n{}. Each proxy has one worker on core {PROXY_CORE}; load and service are on core {LOAD_CORE}. \
-         Clients use TLS. The service reads each body and responds with 2 KB. Every proxy has its default buffering: Roo and nginx \
-         read forms first, HAProxy and Caddy stream them. Small requests use 32 connections or streams, and large ones four \
+         Clients use TLS. The service reads each body and responds with 2 KB. Roo reads a form before it forwards \
+         the form, and the peers stream it. Small requests use 32 connections or streams, and large ones four \
          connections. Each stream has 50 events a second, and an event's latency is its age on arrival. The clients that open TLS \
          connections make {IN_FLIGHT} full handshakes at once, every {} ms.\n",
         proxies.join(", "),

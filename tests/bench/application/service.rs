@@ -32,6 +32,8 @@ pub const CHUNKED_PATH: &str = "/chunked";
 pub const CLOSING_PATH: &str = "/close";
 pub const DOWNLOAD_PATH: &str = "/download";
 pub const EVENTS_PATH: &str = "/events";
+/// For large request bodies, so that nginx can have other buffers for them.
+pub const UPLOAD_PATH: &str = "/upload";
 pub const WEBSOCKET_PATH: &str = "/websocket";
 /// The proxies send these two to [`Service::tls`], by HTTP/1.1 and by HTTP/2.
 pub const TLS_PREFIX: &str = "/tls/";

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::clients;
-use super::service::{CHUNKED_PATH, CLOSING_PATH, DOWNLOAD_PATH, GRPC_MESSAGE, GRPC_PREFIX, TLS_PREFIX};
+use super::service::{CHUNKED_PATH, CLOSING_PATH, DOWNLOAD_PATH, GRPC_MESSAGE, GRPC_PREFIX, TLS_PREFIX, UPLOAD_PATH};
 use crate::load::{self, Answers};
 use crate::options::Options;
 use crate::proxy::Front;
@@ -44,10 +44,10 @@ const fn requests(name: &'static str, clients: &'static [&'static str], path: &'
 pub const ALL: [Workload; 13] = [
     requests("POST of 1 KB JSON", HTTP1, "/", JSON),
     requests("POST of 1 KB JSON by HTTP/2", HTTP2, "/", JSON),
-    requests("form of 100 KB", HTTP1, "/", Body::Filler(FORM, 100_000)),
-    requests("form of 10 MB", FEW_HTTP1, "/", Body::Filler(FORM, 10_000_000)),
-    requests("upload of 10 MB", FEW_HTTP1, "/", UPLOAD),
-    requests("upload of 10 MB by HTTP/2", FEW_HTTP2, "/", UPLOAD),
+    requests("form of 100 KB", HTTP1, UPLOAD_PATH, Body::Filler(FORM, 100_000)),
+    requests("form of 10 MB", FEW_HTTP1, UPLOAD_PATH, Body::Filler(FORM, 10_000_000)),
+    requests("upload of 10 MB", FEW_HTTP1, UPLOAD_PATH, UPLOAD),
+    requests("upload of 10 MB by HTTP/2", FEW_HTTP2, UPLOAD_PATH, UPLOAD),
     requests("chunked page, 15 writes of 4 KB", HTTP1, CHUNKED_PATH, Body::None),
     requests("download of 20 MiB by HTTP/2", FEW_HTTP2, DOWNLOAD_PATH, Body::None),
     requests("upstream without keep-alive", HTTP1, CLOSING_PATH, Body::None),

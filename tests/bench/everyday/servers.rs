@@ -8,14 +8,15 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
 use crate::certificate::Certificate;
-use crate::nginx::{self, PROXY_PASS, Service};
+use crate::haproxy::Buffers;
+use crate::nginx::{self, LARGE_BUFFERS, PROXY_PASS, Service};
 use crate::options::Options;
 use crate::peers::Peer;
-use crate::proxy::{Front, HOST, LARGE_BYTES, Logs};
+use crate::proxy::{Front, HOST, LARGE_BYTES, LARGE_PATH, Logs};
+use crate::roo::Build;
 use crate::support::cli;
-use crate::support::cluster::Start;
 use crate::support::context::Context;
-use crate::{caddy, haproxy, roo};
+use crate::{caddy, haproxy};
 
 pub const PAGE_BYTES: usize = 60_000;
 pub const SMALL_FILE_BYTES: usize = 10_000;
@@ -27,15 +28,20 @@ pub async fn start(options: &Options, context: &Context) -> Result<(Service, Vec
     let root = root.to_str().context("the temporary directory is not UTF-8")?;
     let service = Service::with_locations(context, &format!("location ~ /page.html$ {{ root {root}; }}"))?;
     let (certificate, upstream) = (Certificate::make(context, HOST)?, service.address);
-    let mut fronts = vec![start_roo(context, upstream, root).await?];
-    if options.peers.has(Peer::Nginx) {
+    let mut fronts = Vec::new();
+    for build in options.builds() {
+        fronts.push(start_roo(&build, context, upstream, root).await?);
+    }
+    for build in options.peers.nginx_builds() {
         let locations = format!(
             "root {root};
-             location /compressed/ {{ {PROXY_PASS} gzip on; gzip_vary on; }}
+             location /pages/ {{ {PROXY_PASS} {LARGE_BUFFERS} }}
+             location /compressed/ {{ {PROXY_PASS} {LARGE_BUFFERS} gzip on; gzip_vary on; }}
+             location {LARGE_PATH} {{ {PROXY_PASS} {LARGE_BUFFERS} }}
              location /site/ {{ open_file_cache max=100; }}
-             location /disk/ {{ }}"
+             location /disk/ {{ output_buffers 2 256k; }}"
         );
-        fronts.push(nginx::start_with(context, upstream, &certificate, &locations)?);
+        fronts.push(nginx::start_with(build, context, upstream, &certificate, &locations)?);
     }
     if options.peers.has(Peer::Haproxy) {
         let lines = format!(
@@ -44,7 +50,7 @@ backend compressed
   compression algo gzip
   server one {upstream}"
         );
-        fronts.push(haproxy::start_with(context, upstream, &certificate, Logs::Off, &lines)?);
+        fronts.push(haproxy::start(Buffers::Default, context, upstream, &certificate, Logs::Off, &lines)?);
     }
     if options.peers.has(Peer::Caddy) {
         let encode =
@@ -58,8 +64,8 @@ backend compressed
     Ok((service, fronts))
 }
 
-async fn start_roo(context: &Context, service: SocketAddr, root: &str) -> Result<Front> {
-    let node = Start::new(context, "roo").args(["--file-roots", root]).spawn().await?;
+async fn start_roo(build: &Build, context: &Context, service: SocketAddr, root: &str) -> Result<Front> {
+    let node = build.start(context).args(["--file-roots", root]).spawn().await?;
     node.ready().await?;
     let published = cli::roo(Some(&node), &["site", "publish", "bench", root]).await?;
     ensure!(published.status.success(), "roo site publish: {}", cli::text(&published));
@@ -72,7 +78,7 @@ async fn start_roo(context: &Context, service: SocketAddr, root: &str) -> Result
         node.route(&format!("{HOST}:https{path}"), &route).await?;
     }
     node.route(&format!("{HOST}:http"), &format!("http://{service}")).await?;
-    roo::front(node).await
+    build.front(node).await
 }
 
 fn write_files(root: &Path) -> Result<()> {

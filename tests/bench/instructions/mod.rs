@@ -18,12 +18,12 @@ use tokio::process::Command;
 use self::callgrind::{Cost, Counter, Dump};
 use self::rows::{Row, Setup, Upstreams};
 use crate::proxy::Logs;
+use crate::roo::Build;
 use crate::series::figure;
-use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::wait::until;
 use crate::table::Table;
-use crate::{load, program, roo};
+use crate::{load, program};
 
 /// On a busy machine, each wake-up serves fewer requests, which only adds instructions.
 const ROUNDS: usize = 3;
@@ -63,16 +63,17 @@ pub async fn run() -> Result<String> {
 async fn count_all(setup: Setup) -> Result<Vec<(Row, Cost)>> {
     let context = Context::new();
     let (upstreams, file) = (Upstreams::start(&context)?, context.path("counts"));
-    let start = upstreams.php.allow(Start::new(&context, "roo"))?.under(callgrind::command(&file));
-    let start = if setup == Setup::Store { start.slow_timers()? } else { start };
+    let build = Build::under_test();
     let logs = if setup == Setup::AccessLog { Logs::On } else { Logs::Off };
-    let node = roo::logging(start, &context, logs)?.spawn().await?;
+    let start = upstreams.php.allow(build.start_logging(&context, logs)?)?.under(callgrind::command(&file));
+    let start = if setup == Setup::Store { start.slow_timers()? } else { start };
+    let node = start.spawn().await?;
     node.ready().await?;
     let rows = rows::prepare(&context, &node, &upstreams, setup).await?;
     for row in &rows {
         until(&format!("Roo serves `{}`", row.name), async || send(row, 32).await).await?;
     }
-    let front = roo::front(node).await?;
+    let front = build.front(node).await?;
     let mut counter = Counter::start(front.server.id()?, file).await?;
     counter.dump().await?;
     tokio::time::sleep(AT_REST).await;

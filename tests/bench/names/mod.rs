@@ -18,6 +18,7 @@ use crate::nginx::Service;
 use crate::options::Options;
 use crate::peers::Peer;
 use crate::proxy::{BODY, Case, Front, HOST, LOAD_CORE, PROXY_CORE};
+use crate::roo::Build;
 use crate::series::Series;
 use crate::store::Dialect;
 use crate::support::api::{request, send};
@@ -25,7 +26,7 @@ use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::table::Table;
-use crate::{client, contest, cpu, load, machine, roo};
+use crate::{client, contest, cpu, load, machine};
 
 const COUNTS: [usize; 2] = [10_000, 100_000];
 const QUICK_COUNTS: [usize; 2] = [100, 300];
@@ -213,7 +214,8 @@ async fn compare(
         many.route(&format!("{HOST}:{scheme}"), &format!("http://{}", service.address)).await?;
     }
     let one = Start::new(context, &format!("one-of-{count}"));
-    let fronts = [roo::start_by(one, service.address).await?, roo::front(many).await?];
+    let build = Build::under_test();
+    let fronts = [build.spawn_front(one, service.address).await?, build.front(many).await?];
     for front in &fronts {
         cpu::pin(&[front.server.id()?], PROXY_CORE)?;
         let https = Https::trusting(&front.roots)?;

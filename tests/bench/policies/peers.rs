@@ -7,11 +7,12 @@ use serde_json::{Map, json};
 
 use super::rules::{ALLOWED_CLIENTS, BASIC_HOST, RATE, REQUEST_HEADER, RESPONSE_HEADER, RULES_HOST, USER, prefixes};
 use crate::contest::Proxy;
+use crate::peers::Peer;
 use crate::proxy::HOST;
 use crate::support::context::Context;
 use crate::{nginx, ports, traefik};
 
-pub fn nginx(context: &Context, service: SocketAddr) -> Result<Proxy> {
+pub fn nginx(build: Peer, context: &Context, service: SocketAddr) -> Result<Proxy> {
     let ([address], users) = (ports::free()?, context.path("htpasswd"));
     std::fs::write(&users, format!("{USER}\n"))?;
     let (users, pass) = (users.display(), nginx::PROXY_PASS);
@@ -41,7 +42,7 @@ pub fn nginx(context: &Context, service: SocketAddr) -> Result<Proxy> {
         upstream = nginx::upstream(service),
         rules = rules.join("\n"),
     );
-    Ok(Proxy { name: "nginx", server: nginx::spawn(context, "nginx", &config)?, address })
+    Ok(Proxy { name: build.name(), server: nginx::spawn(build, context, &config)?, address })
 }
 
 pub fn traefik(context: &Context, service: SocketAddr) -> Result<Proxy> {

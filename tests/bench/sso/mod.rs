@@ -14,10 +14,11 @@ use crate::contest::{self, Contender, Report};
 use crate::load::Answers;
 use crate::nginx::Service;
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::proxy::{LOAD_CORE, PROXY_CORE};
 use crate::server::Server;
 use crate::support::api::send;
-use crate::support::cluster::{Node, Start};
+use crate::support::cluster::Node;
 use crate::support::context::Context;
 use crate::support::process::Process;
 use crate::support::wait::until;
@@ -39,30 +40,44 @@ struct Load {
 pub async fn run(options: &Options) -> Result<String> {
     let context = Context::new();
     let (service, provider) = (Service::start(&context)?, provider::start().await?);
-    let node = Start::new(&context, "roo").spawn().await?;
-    let [bare, session] = roo(&node, service.address, &provider.url()).await?;
-    let (_servers, peer) = traefik_with_oauth2_proxy(&context, service.address, &provider.url()).await?;
-    let loads = [bare, session, peer];
+    let mut servers = Vec::new();
+    let mut bare = Vec::new();
+    let mut with_session = Vec::new();
+    for build in options.builds() {
+        let node = build.start(&context).spawn().await?;
+        let [without_login, with_login] = roo(build.name, &node, service.address, &provider.url()).await?;
+        bare.push(without_login);
+        with_session.push(with_login);
+        servers.push(Server::from(node.process));
+    }
+    if options.peers.has(Peer::Traefik) {
+        let (processes, load) = traefik_with_oauth2_proxy(&context, service.address, &provider.url()).await?;
+        servers.extend(processes);
+        with_session.push(load);
+    }
+
+    let loads: Vec<&Load> = bare.iter().chain(&with_session).collect();
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
     for load in &loads {
         cpu::pin(&load.processes, PROXY_CORE)?;
         until(load.name, async || load.run(PROBE).await).await?;
     }
-    for load in &loads[1..] {
+    for load in &with_session {
         ensure!(load::with_cookie(load.address, load.host, "", PROBE).await.is_err(), "{} needs no session", load.name);
     }
-    let figures = contest::measure(options, "sso", &loads, async |load| load.run(options.round()).await).await?;
+    let figures = contest::measure(options, "sso", loads, async |load| load.run(options.round()).await).await?;
+
+    let (bare_figures, session_figures) = figures.split_at(bare.len());
     let mut report = Report::default();
-    report.add("bare route", figures[..1].to_vec());
-    report.add("with a session", figures[1..].to_vec());
+    report.add("bare route", bare_figures.to_vec());
+    report.add("with a session", session_figures.to_vec());
+    let cookies: Vec<_> = with_session.iter().map(|load| format!("{} {}", load.name, load.cookie.len())).collect();
     Ok(format!(
-        "\n### Single sign-on\n\nHTTP/1.1 over TLS on one core, with one session that is renewed every 5 minutes. Traefik {} \
-         asks oauth2-proxy by `forwardAuth`, and their column is the sum of both processes. Roo's cookie has {} bytes, and theirs \
-         {}. Roo with a session / bare route: {}.\n\n{}",
-        traefik::version(),
-        loads[1].cookie.len(),
-        loads[2].cookie.len(),
-        figures[1].cpu.over(&figures[0].cpu),
+        "\n### Single sign-on\n\nHTTP/1.1 over TLS on one core, with one session that is renewed every 5 minutes. Traefik \
+         asks oauth2-proxy by `forwardAuth`, and their column is the sum of both processes. Bytes of the cookie: {}. \
+         Roo with a session / bare route: {}.\n\n{}",
+        cookies.join(", "),
+        session_figures[0].cpu.over(&bare_figures[0].cpu),
         report.cpu("request"),
     ))
 }
@@ -83,7 +98,7 @@ impl Contender for Load {
     }
 }
 
-async fn roo(node: &Node, service: SocketAddr, issuer: &str) -> Result<[Load; 2]> {
+async fn roo(name: &'static str, node: &Node, service: SocketAddr, issuer: &str) -> Result<[Load; 2]> {
     node.ready().await?;
     let to = format!("http://{service}");
     let oidc = json!({ "issuer": issuer, "client_id": CLIENT, "client_secret": "secret", "allow": { "domains": DOMAIN }, "refresh": "5m" });
@@ -96,8 +111,8 @@ async fn roo(node: &Node, service: SocketAddr, issuer: &str) -> Result<[Load; 2]
         until("Roo logs in", async || log_in(SSO_HOST, ["/.roo/oidc/login", "/.roo/oidc/callback"], &send).await)
             .await?;
     Ok([
-        Load { name: "Roo", processes: vec![id], address, host: BARE_HOST, cookie: String::new() },
-        Load { name: "Roo", processes: vec![id], address, host: SSO_HOST, cookie },
+        Load { name, processes: vec![id], address, host: BARE_HOST, cookie: String::new() },
+        Load { name, processes: vec![id], address, host: SSO_HOST, cookie },
     ])
 }
 

@@ -35,6 +35,8 @@ pub struct Node {
 pub struct Start {
     data_dir: PathBuf,
     pub log: PathBuf,
+    /// Instead of [`roo_bin`].
+    binary: Option<PathBuf>,
     args: Vec<String>,
     /// The program that runs it, and that program's arguments.
     under: Vec<String>,
@@ -55,6 +57,7 @@ impl Start {
         Self {
             data_dir: context.path(name),
             log: context.path(&format!("{name}.log")),
+            binary: None,
             args: ["--workers", "1"].map(str::to_owned).to_vec(),
             under: Vec::new(),
             environment: Vec::new(),
@@ -71,6 +74,12 @@ impl Start {
     /// Adds arguments.
     pub fn args<'a>(mut self, args: impl IntoIterator<Item = &'a str>) -> Self {
         self.args.extend(args.into_iter().map(str::to_owned));
+        self
+    }
+
+    /// Runs this binary instead of [`roo_bin`].
+    pub fn binary(mut self, binary: &Path) -> Self {
+        self.binary = Some(binary.to_owned());
         self
     }
 
@@ -163,11 +172,12 @@ impl Start {
     }
 
     fn command(&self) -> Command {
+        let binary = self.binary.clone().unwrap_or_else(roo_bin);
         let mut command = match self.under.split_first() {
-            None => Command::new(roo_bin()),
+            None => Command::new(binary),
             Some((program, arguments)) => {
                 let mut command = Command::new(program);
-                command.args(arguments).arg(roo_bin());
+                command.args(arguments).arg(binary);
                 command
             }
         };
@@ -344,7 +354,11 @@ impl Cluster {
 
     /// Starts `count` nodes at once and waits until they are one cluster.
     pub async fn start(context: &Context, count: u8, more: &[&str]) -> Result<Self> {
-        let starts = Self::plan(context, count, more)?;
+        Self::start_planned(Self::plan(context, count, more)?).await
+    }
+
+    /// As [`Cluster::start`], for the nodes of [`Cluster::plan`].
+    pub async fn start_planned(starts: Vec<Start>) -> Result<Self> {
         let mut nodes = Vec::new();
         for start in &starts {
             nodes.push(start.spawn().await?);

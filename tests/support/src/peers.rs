@@ -1,5 +1,5 @@
-//! Selects the proxies that Roo is compared with: the newest installed copy of each that is no debug build.
-//! `tests/e2e/bench_peers.rs` tests this.
+//! Selects the proxies that Roo is compared with: the newest installed copy of each. nginx runs twice, as a build without
+//! `--with-debug` and as conda-forge's build. `tests/e2e/bench_peers.rs` tests this.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,31 +9,40 @@ use super::program;
 /// A proxy that Roo is compared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
+    /// A build without `--with-debug`. It is also the upstream.
     Nginx,
+    /// conda-forge's nginx. It is a debug build, but newer than Debian's, and its current OpenSSL makes TLS cheaper.
+    CondaNginx,
     Haproxy,
     Traefik,
     Caddy,
 }
 
 impl Peer {
-    pub const ALL: [Self; 4] = [Self::Nginx, Self::Haproxy, Self::Traefik, Self::Caddy];
+    pub const ALL: [Self; 5] = [Self::Nginx, Self::CondaNginx, Self::Haproxy, Self::Traefik, Self::Caddy];
 
-    /// The peer whose program has this name.
-    pub fn of_program(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|peer| peer.program() == name)
+    /// The peers whose program has this name.
+    pub fn of_program(name: &str) -> Vec<Self> {
+        Self::ALL.into_iter().filter(|peer| peer.program() == name).collect()
     }
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Nginx => "nginx",
+            Self::CondaNginx => "conda-nginx",
             Self::Haproxy => "HAProxy",
             Self::Traefik => "Traefik",
             Self::Caddy => "Caddy",
         }
     }
 
-    pub fn program(self) -> String {
-        self.name().to_lowercase()
+    pub fn program(self) -> &'static str {
+        match self {
+            Self::Nginx | Self::CondaNginx => "nginx",
+            Self::Haproxy => "haproxy",
+            Self::Traefik => "traefik",
+            Self::Caddy => "caddy",
+        }
     }
 
     /// The newest copy on this machine. Without one, this path does not exist: a bare name could find a debug build on `PATH`.
@@ -44,14 +53,14 @@ impl Peer {
 
     fn version_argument(self) -> &'static str {
         match self {
-            Self::Nginx | Self::Haproxy => "-v",
+            Self::Nginx | Self::CondaNginx | Self::Haproxy => "-v",
             Self::Traefik | Self::Caddy => "version",
         }
     }
 
     /// Whether `misc/install.sh bench` gets it from conda-forge.
     fn is_on_conda_forge(self) -> bool {
-        matches!(self, Self::Traefik | Self::Caddy)
+        matches!(self, Self::CondaNginx | Self::Traefik | Self::Caddy)
     }
 }
 
@@ -72,7 +81,7 @@ impl Places {
         }
     }
 
-    /// The working copies of `peer` that are no debug builds, oldest first.
+    /// The working copies of `peer`, oldest first. Those of [`Peer::Nginx`] are no debug builds.
     pub fn copies(&self, peer: Peer) -> Vec<Installed> {
         self.installed(peer).into_iter().filter(|copy| !copy.is_debug).collect()
     }
@@ -89,18 +98,19 @@ impl Places {
     fn installed(&self, peer: Peer) -> Vec<Installed> {
         let name = peer.program();
         let installed = |directory: &Path, source| {
-            let path = directory.join(&name);
+            let path = directory.join(name);
             let version = program::try_version(&path, peer.version_argument())?;
             Some(Installed { peer, version, source, is_debug: peer == Peer::Nginx && is_debug_nginx(&path), path })
         };
-        let mut copies: Vec<Installed> = [
-            installed(&self.tools.join(&name).join("bin"), CONDA_FORGE),
-            self.system.iter().find_map(|directory| installed(directory, "system")),
-            installed(&self.tools.join(format!("{name}-release/bin")), "built from source"),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
+        let from_conda_forge = || installed(&self.tools.join(name).join("bin"), CONDA_FORGE);
+        let from_system = || self.system.iter().find_map(|directory| installed(directory, "system"));
+        let from_source = || installed(&self.tools.join(format!("{name}-release/bin")), "built from source");
+        let found = match peer {
+            Peer::Nginx => vec![from_system(), from_source()],
+            Peer::CondaNginx => vec![from_conda_forge()],
+            Peer::Haproxy | Peer::Traefik | Peer::Caddy => vec![from_conda_forge(), from_system(), from_source()],
+        };
+        let mut copies: Vec<Installed> = found.into_iter().flatten().collect();
         copies.sort_by_key(|copy| numbers(&copy.version));
         copies
     }
@@ -157,6 +167,11 @@ impl Selection {
             left_out.extend(copies.iter().map(|copy| format!("{}: not the newest", copy.describe())));
         }
         Self { selected, left_out }
+    }
+
+    /// The selected builds of nginx.
+    pub fn nginx_builds(&self) -> Vec<Peer> {
+        Peer::of_program("nginx").into_iter().filter(|peer| self.has(*peer)).collect()
     }
 
     pub fn has(&self, peer: Peer) -> bool {
