@@ -4,12 +4,21 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: help preflight build run test test-all soak fuzz corpus lint verify fix api-reference docs notices image deb dist arm64 swarm-test bench bench-crowds bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
+.PHONY: help preflight build pgo run test test-all soak fuzz corpus lint verify fix api-reference docs notices image deb dist arm64 swarm-test bench bench-crowds bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
 
 build: export RUSTC_WRAPPER ?= $(CURDIR)/misc/build/rustc-wrapper.sh
 build: ## Builds the optimised binary target/release/roo
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
 	misc/build/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)
+
+# The training is one second of each workload of these benchmarks. Code that the training does not run is optimised for size.
+TRAINING := proxy everyday application http3 access-log policies sso tcp cache names store --names 1000 --alone --rounds 1 --seconds 1
+
+pgo: export RUSTC_WRAPPER ?= $(CURDIR)/misc/build/rustc-wrapper.sh
+pgo: ## Builds the profile-guided binary target/pgo/roo, which takes three builds
+	misc/install.sh pgo
+	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) CARGO="$(CARGO)" \
+	  misc/build/pgo.sh target/pgo/roo $(CARGO) bench --locked -p roo-tests --bench peers -- $(TRAINING)
 
 help: ## Lists these targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' Makefile
@@ -135,7 +144,7 @@ bench-dashboard: build ## Measures the dashboard
 	misc/isolate.sh ~/.cache/roo/tools/python/bin/python -B tests/bench/dashboard.py $(BIN)
 
 # Every target that compiles first checks the system, the toolchain and the path.
-build run test test-all fuzz corpus lint fix notices arm64: preflight
+build pgo run test test-all fuzz corpus lint fix notices arm64: preflight
 preflight:
 	@misc/build/preflight.sh rust
 

@@ -39,6 +39,11 @@ if available "the dashboard's linter and type check" biome typescript; then
   count=$((count + 2))
 fi
 
+if available "the test of the profile-guided build" llvm-profdata; then
+  tests/release/pgo.sh
+  count=$((count + 1))
+fi
+
 for crate in ring openssl-sys native-tls; do
   if cargo tree --locked --workspace --edges normal,build -i "$crate" 2>/dev/null | grep -q .; then
     echo "$crate is in the dependency graph; rustls over aws-lc-rs is the only TLS stack" >&2

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what a task needs and is missing: `misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release`.
+# Installs what a task needs and is missing: `misc/install.sh core|test|apps|bench|pgo|deny|arm64|fuzz|counterparts|docs|notices|release`.
 # `core` is for `make test`, and `test` for `make test-all`.
 # Debian packages are installed when run as root; otherwise it prints the command, installs the rest and exits with 1.
 set -euo pipefail
@@ -7,7 +7,7 @@ task=${1:-}
 apt=$(realpath "$(dirname "$0")/testing/apt.sh")
 requirements=$(dirname "$0")/../tests/requirements.txt
 
-[[ $task =~ ^(core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release)$ ]] || { echo "usage: misc/install.sh core|test|apps|bench|deny|arm64|fuzz|counterparts|docs|notices|release" >&2; exit 2; }
+[[ $task =~ ^(core|test|apps|bench|pgo|deny|arm64|fuzz|counterparts|docs|notices|release)$ ]] || { echo "usage: misc/install.sh core|test|apps|bench|pgo|deny|arm64|fuzz|counterparts|docs|notices|release" >&2; exit 2; }
 
 # shellcheck source=misc/testing/needs.sh
 . "$(dirname "$0")/testing/needs.sh"
@@ -74,7 +74,7 @@ if [[ $task == test || $task == bench || $task == deny || $task == docs ]] && ha
   packages=(oauth2-proxy traefik biome typescript docker-compose actionlint)
   [ "$task" != deny ] || packages=(cargo-deny)
   [ "$task" != docs ] || packages=(mdbook)
-  [ "$task" != bench ] || packages=(traefik caddy oauth2-proxy valgrind)
+  [ "$task" != bench ] || packages=(nginx traefik caddy oauth2-proxy valgrind)
   for package in "${packages[@]}"; do
     spec=$(conda_spec "$package")
     has_conda_package "$package" "$spec" ||
@@ -83,10 +83,21 @@ if [[ $task == test || $task == bench || $task == deny || $task == docs ]] && ha
   done
 fi
 
+# `make pgo` needs the llvm-profdata of rustc's own LLVM version. Without it, the tests leave out the test of that build.
+if [[ $task == pgo || $task == test ]] && ! find_llvm_profdata >/dev/null; then
+  if has micromamba; then
+    micromamba create --yes --quiet --prefix "$tools/llvm-tools" --channel conda-forge "$(conda_spec llvm-tools)" >/dev/null || true
+  fi
+  if [ "$task" = pgo ] && ! find_llvm_profdata >/dev/null && ! rustup component add llvm-tools; then
+    echo "cannot install llvm-profdata $(rustc_llvm_version) with micromamba or rustup: put that version on PATH" >&2
+    code=1
+  fi
+fi
+
 # Debian and conda-forge build nginx `--with-debug`, which costs CPU time on every request. This builds the nginx of Debian's
 # source package without it. apt gets lists of its own, so it needs neither root nor a `deb-src` line in the system's sources.
 nginx=$tools/nginx-release/bin/nginx
-if [ "$task" = bench ] && [ "$code" = 0 ] && has apt-get && [ ! -x "$nginx" ]; then
+if [[ $task == bench || $task == pgo ]] && [ "$code" = 0 ] && has apt-get && [ ! -x "$nginx" ]; then
   echo "building nginx without --with-debug"
   (
     work=$(mktemp -d)

@@ -27,16 +27,19 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
       # The binary needs a glibc as new as the one it was built with, so it is built in the Dockerfile's image.
+      # `make pgo` runs as root, because the training installs packages and creates a network namespace.
       - run: >-
-          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/src" --workdir /src
-          "$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)" make build
+          docker run --rm --privileged --init --volume "$PWD:/src" --workdir /src
+          "$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)"
+          sh -c 'git config --global safe.directory /src && make pgo'
+      - run: sudo chown -R "$(id -u):$(id -g)" target
       # The image takes its C library and CA roots from this host.
       - run: sudo apt-get update && sudo apt-get install --yes libc6 libgcc-s1 ca-certificates
-      - run: misc/dist.sh target/release/roo target/dist
+      - run: misc/dist.sh target/pgo/roo target/dist
         env:
           IMAGE: ghcr.io/${{ github.repository }}
           DEBEMAIL: ${{ vars.MAINTAINER_EMAIL }}

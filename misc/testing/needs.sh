@@ -18,6 +18,8 @@ debian_packages() {
       'keepalived keepalived' 'curl curl' 'knot knotd' 'knot-dnsutils kdig' 'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' \
       'chromium chromium' 'firefox-esr firefox-esr' 'libnss3-tools certutil' 'openssl openssl' \
       'gcc cc' 'make make' 'libssl-dev /usr/include/openssl/ssl.h' 'libpcre2-dev /usr/include/pcre2.h' 'zlib1g-dev /usr/include/zlib.h' ;;
+    pgo) printf '%s\n' 'wrk wrk' 'hey hey' 'nghttp2-client h2load' 'php-fpm php-fpm' 'openssl openssl' 'procps kill' 'iproute2 ip' \
+      'gcc cc' 'make make' 'libssl-dev /usr/include/openssl/ssl.h' 'libpcre2-dev /usr/include/pcre2.h' 'zlib1g-dev /usr/include/zlib.h' ;;
     apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \
       'mediawiki /usr/share/mediawiki' 'php-sqlite3 /usr/share/doc/php-sqlite3' 'nginx-light nginx' \
       'wordpress-theme-twentytwentythree /usr/share/wordpress/wp-content/themes/twentytwentythree' \
@@ -52,12 +54,31 @@ is_privileged() {
   [ "$(id -u)" = 0 ] && unshare --mount --net true 2>/dev/null
 }
 
+rustc_llvm_version() {
+  rustc -vV | sed -n 's/^LLVM version: //p'
+}
+
+# Prints the path of an llvm-profdata of rustc's own LLVM version, or fails. Another version may misread rustc's profiles.
+find_llvm_profdata() {
+  local version program
+  version=$(rustc_llvm_version)
+  for program in "$(rustc --print target-libdir)/../bin/llvm-profdata" "$tools/llvm-tools/bin/llvm-profdata" llvm-profdata; do
+    if "$program" --version 2>/dev/null | grep -qwF "$version"; then
+      command -v "$program"
+      return
+    fi
+  done
+  return 1
+}
+
 # conda_spec PACKAGE: the package with its pinned version, if any. A new linter's warnings must not fail an unchanged commit.
 conda_spec() {
   case $1 in
     actionlint) echo actionlint=1.7.12 ;;
     biome) echo biome=2.4.10 ;;
     mdbook) echo mdbook=0.5.2 ;;
+    llvm-tools) echo "llvm-tools=$(rustc_llvm_version)" ;;
+    nginx) echo nginx=1.31 ;;
     typescript) echo typescript=5.9.3 ;;
     *) echo "$1" ;;
   esac
@@ -78,6 +99,7 @@ remedy() {
     grpcio) has_module grpc || echo "$apt python3-grpcio" ;;
     python) [ -e "$tools/python/requirements.txt" ] || echo "$apt python3-venv" ;;
     moto_server | oidc-provider-mock) has "$1" || has "$tools/$1/bin/$1" || echo "$apt python3-venv" ;;
+    llvm-profdata) find_llvm_profdata >/dev/null || echo "rustup component add llvm-tools" ;;
     crowdsec) "$tools/$1/bin/$1" -version >/dev/null 2>&1 || echo "${sudo}apt-get update && $apt libsqlite3-0" ;;
     actionlint | biome | oauth2-proxy | traefik | typescript)
       has "${1/typescript/tsc}" || has "$tools/$1/bin/${1/typescript/tsc}" || echo "micromamba create -c conda-forge -p $tools/$1 $(conda_spec "$1")" ;;

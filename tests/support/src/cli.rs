@@ -68,6 +68,8 @@ pub fn without_timeout_warning(mut output: Output) -> Output {
 pub async fn roo(node: Option<&Node>, args: &[&str]) -> Result<Output> {
     let mut command = Command::new(roo_bin());
     command.args(with_timeout(args.iter().copied())).env_clear();
+    // Without this variable, the instrumented binary of `make pgo` would write its profile into the working directory.
+    command.envs(std::env::var_os("LLVM_PROFILE_FILE").map(|file| ("LLVM_PROFILE_FILE", file)));
     if let Some(node) = node {
         command.env("ROO_ADDR", node.api.address.to_string());
         command.envs(node.api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
