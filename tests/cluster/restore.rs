@@ -1,4 +1,4 @@
-//! Restores under a policy.
+//! Restores: under a policy, and with leases.
 
 use std::sync::Arc;
 
@@ -61,4 +61,40 @@ async fn a_policy_leaves_out_replaces_keeps_and_refuses() {
     new.lease_revoke(lease).await.unwrap();
     assert_eq!(get(&new, "own/task").await.as_deref(), Some("current"));
     tokio::join!(old.shutdown(), new.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_are_those_of_the_backup_as_soon_as_a_restore_returns() {
+    const BACKUP_TTL: Duration = Duration::from_secs(600);
+    const FORMER_TTL: Duration = Duration::from_secs(900);
+    let places = [Place::new(), Place::new(), Place::new()];
+    let [old, without_leases, with_leases] = &places;
+    let old = old.start(listen(), Peers::Alone).await;
+    ready(&old).await;
+    let restored = old.lease_grant(BACKUP_TTL).await.unwrap();
+
+    for (place, lease_count) in [(without_leases, 0), (with_leases, 2)] {
+        let new = place.start(listen(), Peers::Alone).await;
+        ready(&new).await;
+        // Lease ids count from 1 in each cluster, so the first of these has the id of the backup's lease.
+        let mut former = None;
+        for _ in 0..lease_count {
+            former = Some(new.lease_grant(FORMER_TTL).await.unwrap());
+        }
+        // This waits until the leader has read the leases of the state before the restore.
+        assert_eq!(new.lease_keep_alive(restored).await.is_ok(), former.is_some());
+
+        let sealer = Secret::from_text(SECRET).unwrap().sealer();
+        let options = RestoreOptions { own: vec![], counted: vec![], sealed: vec![], sealer, without_sealed: false };
+        new.restore(old.backup().await.unwrap().1, options).await.unwrap();
+
+        let (renewed, described) = tokio::join!(new.lease_keep_alive(restored), new.lease(restored));
+        assert_eq!(renewed, Ok(BACKUP_TTL));
+        assert_eq!(described.map(|lease| lease.ttl), Ok(BACKUP_TTL));
+        if let Some(id) = former {
+            assert_eq!(new.lease_keep_alive(id).await, Err(Error::LeaseNotFound { id }));
+        }
+        new.shutdown().await;
+    }
+    old.shutdown().await;
 }

@@ -21,6 +21,8 @@ pub(crate) struct LeaseClock(Mutex<Clock>);
 struct Clock {
     /// The term in which this node leads.
     term: Option<u64>,
+    /// How often the node's whole state had been replaced when the leases were taken over.
+    replaced: u64,
     /// All leases of that term were taken over; until then they are gathered.
     complete: bool,
     leases: BTreeMap<LeaseId, Running>,
@@ -52,15 +54,15 @@ pub(crate) fn ended_by(command: &Command) -> Option<LeaseId> {
 }
 
 impl LeaseClock {
-    /// Whether the leases of this leadership were taken over.
-    pub(crate) fn leads(&self, term: u64) -> bool {
+    /// Whether the leases were taken over in this term, and from a state that had been `replaced` so many times.
+    pub(crate) fn leads(&self, term: u64, replaced: u64) -> bool {
         let clock = self.lock();
-        clock.term == Some(term) && clock.complete
+        clock.term == Some(term) && clock.replaced == replaced && clock.complete
     }
 
     /// Begins a leadership. Leases that are granted from here on are known.
-    pub(crate) fn begin(&self, term: u64) {
-        *self.lock() = Clock { term: Some(term), ..Clock::default() };
+    pub(crate) fn begin(&self, term: u64, replaced: u64) {
+        *self.lock() = Clock { term: Some(term), replaced, ..Clock::default() };
     }
 
     /// Adds leases from before. Their time begins with [`take_over`](Self::take_over).
@@ -184,7 +186,7 @@ mod tests {
         let clock = LeaseClock::default();
         let start = Instant::now();
         assert_eq!(clock.keep_alive(ID, start), None);
-        clock.begin(1);
+        clock.begin(1, 0);
         assert_eq!(clock.keep_alive(ID, start), None);
         clock.take_over(1, [(ID, TTL)], start);
         assert!(clock.ended(start + TTL - Duration::from_millis(1)).is_empty());
@@ -204,7 +206,7 @@ mod tests {
     fn while_nobody_can_keep_leases_alive_their_time_stands_still() {
         let clock = LeaseClock::default();
         let start = Instant::now();
-        clock.begin(1);
+        clock.begin(1, 0);
         clock.take_over(1, [(ID, TTL)], start);
         clock.hold(start + TTL * 3);
         assert!(clock.ended(start + TTL * 3).is_empty());
@@ -216,7 +218,7 @@ mod tests {
     #[test]
     fn a_quorum_loss_does_not_look_like_a_keep_alive() {
         let (clock, start) = (LeaseClock::default(), Instant::now());
-        clock.begin(1);
+        clock.begin(1, 0);
         clock.take_over(1, [(ID, TTL)], start);
         clock.keep_alive(ID, start);
         clock.hold(start + TTL / 2);
@@ -227,12 +229,12 @@ mod tests {
     fn a_new_leader_gives_the_whole_time_again() {
         let clock = LeaseClock::default();
         let start = Instant::now();
-        clock.begin(1);
+        clock.begin(1, 0);
         assert_eq!(clock.keep_alive(ID, start), None);
         clock.take_over(1, [(ID, TTL)], start);
-        clock.begin(2);
+        clock.begin(2, 0);
         clock.take_over(2, [(ID, TTL)], start + TTL * 5);
-        assert!(clock.leads(2) && !clock.leads(1));
+        assert!(clock.leads(2, 0) && !clock.leads(1, 0));
         // The former leader may have kept it alive until it noticed that it was replaced.
         let ends = start + TTL * 6 + LEASE_GRACE;
         assert!(clock.ended(ends - Duration::from_millis(1)).is_empty());
@@ -242,7 +244,7 @@ mod tests {
     #[test]
     fn no_time_is_lost_while_leases_are_gathered() {
         let (clock, start) = (LeaseClock::default(), Instant::now());
-        clock.begin(1);
+        clock.begin(1, 0);
         clock.gather(1, [(ID, TTL)], start);
         assert_eq!(clock.keep_alive(ID, start), None);
         clock.take_over(1, [], start + TTL * 5);
@@ -253,11 +255,11 @@ mod tests {
     #[test]
     fn an_end_that_a_former_leadership_could_not_write_ends_nothing() {
         let (clock, now) = (LeaseClock::default(), Instant::now());
-        clock.begin(1);
+        clock.begin(1, 0);
         clock.take_over(1, [(ID, TTL)], now);
         let later = now + 2 * TTL;
         assert_eq!(clock.ended(later), [ID]);
-        clock.begin(2);
+        clock.begin(2, 0);
         clock.take_over(2, [(ID, TTL)], later);
         assert_eq!(clock.keep_alive(ID, later), Some(Some((TTL, TTL))));
         clock.finished(ID, false);

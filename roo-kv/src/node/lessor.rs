@@ -10,16 +10,24 @@ use super::{ATTEMPT_PATIENCE, CALL_PATIENCE, LEASE_GRACE, Lifecycle, RETRY_PAUSE
 use crate::peer::{Answer, Ask, LeaseAnswer, Links};
 use crate::types::error::Error;
 use crate::types::id::LeaseId;
+use crate::view::View;
 
 /// Renews leases and reports their remaining time.
 pub(crate) struct Lessor {
     pub(crate) raft: RaftHandle,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) links: Arc<Links>,
+    pub(crate) view: Arc<View>,
     pub(crate) clock: Arc<LeaseClock>,
 }
 
 impl Lessor {
+    /// Whether the clock has the leases of the current state, for the leader of `term`. A restore replaces all leases, so the
+    /// leader then takes them over again, as a new leader does. Until it has, it answers no call about a lease and ends no lease.
+    pub(crate) fn knows_leases(&self, term: u64) -> bool {
+        self.clock.leads(term, self.view.times_replaced())
+    }
+
     /// The TTL of a lease and what is left of it, from the leader, who may renew it first.
     pub(crate) async fn ask_for_lease(&self, id: LeaseId, renew: bool) -> Result<(Duration, Duration), Error> {
         let started = Instant::now();
@@ -53,7 +61,7 @@ impl Lessor {
 
     /// How long a lease lives, from now on if it is to be renewed. Only a leader that a quorum follows knows.
     pub(crate) async fn lease_here(&self, lease: LeaseId, renew: bool) -> LeaseAnswer {
-        let leads = self.raft.leading().is_some_and(|term| self.clock.leads(term));
+        let leads = self.raft.leading().is_some_and(|term| self.knows_leases(term));
         if !leads || !self.raft.has_recent_quorum() {
             return LeaseAnswer::NotLeader;
         }

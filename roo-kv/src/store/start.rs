@@ -291,7 +291,13 @@ impl NodeParts {
                 view: Arc::clone(&storage.view),
                 shelf: Arc::clone(&storage.shelf),
             },
-            lessor: Lessor { raft: raft.clone(), lifecycle: Arc::clone(&lifecycle), links: Arc::clone(&links), clock },
+            lessor: Lessor {
+                raft: raft.clone(),
+                lifecycle: Arc::clone(&lifecycle),
+                links: Arc::clone(&links),
+                view: Arc::clone(&storage.view),
+                clock,
+            },
             failover: Arc::new(Failover::new(
                 raft.clone(),
                 Arc::clone(&lifecycle),

@@ -27,18 +27,11 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<MembershipManager>) {
     let stop = node.lifecycle.stop.clone();
     // The term in which the node leads, and since when a quorum has acknowledged it without a break.
     let mut reign: Option<(u64, Instant)> = None;
-    let mut replaced = 0;
     loop {
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
             () = tokio::time::sleep_until(next_check(&node)) => {}
-        }
-        let progress = *node.view.progress().borrow();
-        if progress.replaced > replaced {
-            // The leases are others now; they are taken over as by a new leader, with all of their time.
-            replaced = progress.replaced;
-            node.lessor.clock.step_down();
         }
         match node.raft.leading() {
             // Only a leader whose word counts may judge who is away and what has ended.
@@ -72,7 +65,7 @@ fn next_check(node: &Node) -> Instant {
 }
 
 async fn end_leases(node: &Arc<Node>, term: u64) {
-    if !node.lessor.clock.leads(term) && !take_over_leases(node, term).await {
+    if !node.lessor.knows_leases(term) && !take_over_leases(node, term).await {
         return;
     }
     let ended = node.lessor.clock.ended(Instant::now());
@@ -83,7 +76,7 @@ async fn end_leases(node: &Arc<Node>, term: u64) {
 
 async fn time_out(node: Arc<Node>, term: u64, leases: Vec<LeaseId>) {
     let node = &node;
-    let leads = |_: &LeaseId| std::future::ready(node.lessor.clock.leads(term) && !node.lifecycle.stop.is_cancelled());
+    let leads = |_: &LeaseId| std::future::ready(node.lessor.knows_leases(term) && !node.lifecycle.stop.is_cancelled());
     let end = |id| async move {
         let ended = node.proposer.write(Command::LeaseTimeOut { id, term }).await;
         let gone = matches!(ended, Ok(Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }));
@@ -93,7 +86,7 @@ async fn time_out(node: Arc<Node>, term: u64, leases: Vec<LeaseId>) {
 }
 
 async fn take_over_leases(node: &Arc<Node>, term: u64) -> bool {
-    node.lessor.clock.begin(term);
+    node.lessor.clock.begin(term, node.view.times_replaced());
     // Everything that was committed before this leadership must be applied, or a lease could be missed.
     let Some(index) = node.raft.confirmed_index().await else { return false };
     node.reader.applied(Some(index)).await;

@@ -43,14 +43,12 @@ pub(crate) struct Progress {
     /// Index of the last applied entry.
     pub(crate) applied: Option<u64>,
     pub(crate) revision: Revision,
-    /// Grows when the whole state was replaced.
-    pub(crate) replaced: u64,
 }
 
 impl From<&State> for Progress {
     fn from(state: &State) -> Self {
         let applied = state.meta.applied.map(|id| id.index);
-        Self { applied, revision: state.meta.revision, replaced: state.replaced }
+        Self { applied, revision: state.meta.revision }
     }
 }
 
@@ -82,6 +80,11 @@ impl View {
     /// The newest state. It never changes; the next one takes its place.
     pub(crate) fn state(&self) -> Arc<State> {
         self.state.load_full()
+    }
+
+    /// How often the whole state was replaced, such as by a restore, since this node started.
+    pub(crate) fn times_replaced(&self) -> u64 {
+        self.state.load().replaced
     }
 
     /// The entry under a key, and the revision of the state it was read from.
