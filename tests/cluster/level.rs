@@ -42,10 +42,9 @@ async fn a_member_that_lags_or_is_down_holds_the_level_and_is_named() {
     // Commits a joint configuration, whose old half may need the third node.
     put(&first, "key", "value").await;
     let refusal = first.require_feature_level(2).unwrap_err().to_string();
-    assert!(
-        refusal.ends_with(&format!("upgrade or remove node {} ({}, level 1)", status.node_id, status.address)),
-        "{refusal}"
-    );
+    let node = format!("node {} ({}, level 1)", status.node_id, status.address);
+    let advice = format!("upgrade or remove {node}; if a node is upgraded already, unpin its feature level");
+    assert!(refusal.ends_with(&advice), "{refusal}");
 
     // It may come back with an older release, whatever it announced last.
     third.shutdown().await;

@@ -72,7 +72,8 @@ impl LevelError {
         if nodes.is_empty() {
             return "the level rises as soon as the cluster has a leader; try again".to_owned();
         }
-        format!("upgrade or remove {}", nodes.join(", "))
+        // A node announces only its level, so an older release and a pinned level look the same.
+        format!("upgrade or remove {}; if a node is upgraded already, unpin its feature level", nodes.join(", "))
     }
 }
 
