@@ -84,7 +84,8 @@ if [[ $task == test || $task == bench || $task == deny || $task == docs ]] && ha
 fi
 
 # `make pgo` needs the llvm-profdata of rustc's own LLVM version. Without it, the tests leave out the test of that build.
-if [[ $task == pgo || $task == test ]] && ! find_llvm_profdata >/dev/null; then
+# Under sudo, rustc is usually not on PATH. The user's next `make pgo` then installs llvm-profdata, which needs no root.
+if [[ $task == pgo || $task == test ]] && has rustc && ! find_llvm_profdata >/dev/null; then
   if has micromamba; then
     micromamba create --yes --quiet --prefix "$tools/llvm-tools" --channel conda-forge "$(conda_spec llvm-tools)" >/dev/null || true
   fi

@@ -25,12 +25,14 @@ die() { echo "$*" >&2; exit 1; }
 output=$1
 training=("${@:2}")
 profdata=$(find_llvm_profdata) || die "llvm-profdata of rustc's LLVM $(rustc_llvm_version) is missing. Run: misc/install.sh pgo"
+[ ! -v CARGO_ENCODED_RUSTFLAGS ] || die "CARGO_ENCODED_RUSTFLAGS would replace the flags for the profile: unset it, and put your flags in RUSTFLAGS"
 host=$(rustc --print host-tuple)
-target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+target=$(${CARGO:-cargo} metadata --no-deps --format-version 1 | grep -oP '"target_directory":"\K[^"]+')
 work=$target/pgo
 built=$target/$host/release/roo
 
 # build FLAG...: with `--target`, the flags do not apply to build scripts, and target/release/roo stays as it is.
+# RUSTFLAGS replaces `build.rustflags` of a cargo configuration, so your own flags must be in that variable.
 build() {
   # CARGO may have arguments, as in `cargo +stable`.
   RUSTFLAGS="${RUSTFLAGS:+$RUSTFLAGS }$*" ${CARGO:-cargo} build --release --locked -p roo --target "$host"

@@ -62,4 +62,7 @@ refused() {
   refused '"$ROO_BIN" proxy' "matches no frequently called function of roo_kv"
   refused 'true' "the training wrote no profile"
   refused '"$ROO_BIN" proxy store; false' "the training failed"
+  CARGO_ENCODED_RUSTFLAGS='' refused '"$ROO_BIN" proxy store' "put your flags in RUSTFLAGS"
+
+  CARGO_BUILD_TARGET_DIR=elsewhere "$pgo" out/roo bash -c '"$ROO_BIN" proxy store' >log 2>&1 || fail "another target directory fails"
 }
