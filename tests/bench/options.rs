@@ -234,8 +234,8 @@ impl Options {
     /// Checks that each part can do what `--alone` and `--baseline` ask for.
     fn check_parts(&self) -> Result<(), String> {
         for part in &self.parts {
-            if self.alone && part.needs_etcd() {
-                return Err(format!("the part `{}` needs etcd: name other parts, or leave out --alone", part.name()));
+            if self.alone && (part.needs_etcd() || part.compared_with().is_some()) {
+                return Err(format!("the part `{}` needs a peer: name other parts, or leave out --alone", part.name()));
             }
             if self.baseline.is_some() && !Part::WITH_BASELINE.contains(part) {
                 let parts = Part::WITH_BASELINE.map(Part::name).join(", ");
@@ -324,8 +324,10 @@ impl Options {
 /// Cargo runs a benchmark in `tests/`, so a relative path is resolved from the workspace's root.
 fn binary(flag: &str, path: &str) -> Result<PathBuf, String> {
     let binary = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).join(path);
-    if !binary.is_file() {
-        return Err(format!("{flag} needs the path of a binary of Roo, but `{path}` is no file\n{USAGE}"));
+    if program::try_version(&binary, "version").is_none() {
+        return Err(format!(
+            "{flag} needs the path of a binary of Roo, but `{path} version` prints no version\n{USAGE}"
+        ));
     }
     Ok(binary)
 }

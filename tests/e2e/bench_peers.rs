@@ -58,8 +58,8 @@ fn missing_and_excluded_peers_are_reported_with_their_reason() -> Result<()> {
     assert_eq!(
         Selection::new(&places, &[Peer::CondaNginx, Peer::Traefik, Peer::Caddy]).report(),
         "- Peers: nginx 1.22.1 (system)\n\
-         - Left out: conda-nginx: by --without; HAProxy: not installed (run `misc/install.sh bench`); \
-         Traefik: by --without; Caddy: by --without\n"
+         - Left out: conda-nginx: on request; HAProxy: not installed (run `misc/install.sh bench`); \
+         Traefik: on request; Caddy: on request\n"
     );
     assert!(Selection::new(&places, &Peer::ALL).report().starts_with("- Peers: none\n"));
     Ok(())

@@ -152,7 +152,7 @@ impl Selection {
         let (mut selected, mut left_out) = (Vec::new(), Vec::new());
         for peer in Peer::ALL {
             if without.contains(&peer) {
-                left_out.push(format!("{}: by --without", peer.name()));
+                left_out.push(format!("{}: on request", peer.name()));
                 continue;
             }
             let (debug, mut copies): (Vec<_>, Vec<_>) =
