@@ -30,8 +30,9 @@ pub async fn run(options: &Options) -> Result<String> {
         targets.push(rules::write(&node, service.address).await?);
         proxies.push(build.proxy(node));
     }
-    for build in options.peers.nginx_builds() {
-        proxies.push(peers::nginx(build, &context, service.address)?);
+    // conda-forge's nginx cannot check a bcrypt hash, and its newer OpenSSL does not matter for plain HTTP.
+    if options.peers.has(Peer::Nginx) {
+        proxies.push(peers::nginx(&context, service.address)?);
     }
     if options.peers.has(Peer::Traefik) {
         proxies.push(peers::traefik(&context, service.address)?);

@@ -12,7 +12,7 @@ use crate::proxy::HOST;
 use crate::support::context::Context;
 use crate::{nginx, ports, traefik};
 
-pub fn nginx(build: Peer, context: &Context, service: SocketAddr) -> Result<Proxy> {
+pub fn nginx(context: &Context, service: SocketAddr) -> Result<Proxy> {
     let ([address], users) = (ports::free()?, context.path("htpasswd"));
     std::fs::write(&users, format!("{USER}\n"))?;
     let (users, pass) = (users.display(), nginx::PROXY_PASS);
@@ -42,7 +42,7 @@ pub fn nginx(build: Peer, context: &Context, service: SocketAddr) -> Result<Prox
         upstream = nginx::upstream(service),
         rules = rules.join("\n"),
     );
-    Ok(Proxy { name: build.name(), server: nginx::spawn(build, context, &config)?, address })
+    Ok(Proxy { name: Peer::Nginx.name(), server: nginx::spawn(Peer::Nginx, context, &config)?, address })
 }
 
 pub fn traefik(context: &Context, service: SocketAddr) -> Result<Proxy> {
