@@ -1,7 +1,7 @@
 //! Header edits and HSTS.
 
-use http::header::{CACHE_CONTROL, STRICT_TRANSPORT_SECURITY};
-use http::{HeaderName, HeaderValue};
+use http::header::{CACHE_CONTROL, LOCATION, STRICT_TRANSPORT_SECURITY};
+use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::header_values::Templates;
 use super::{Decision, Policy};
@@ -30,6 +30,9 @@ struct EditHeaders {
     /// With `auth.oidc`. A cached redirect to the provider would repeat after the login, and a cached logout page would
     /// end no session.
     keeps_no_store: bool,
+    /// The status of `respond`, if that is a redirect. The edit of `Location` is then the route's content, which a
+    /// visitor who is refused must not see.
+    fixed_redirect: Option<StatusCode>,
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
@@ -42,6 +45,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let hsts = settings.hsts.as_ref().and_then(hsts_value);
     let wide = settings.hsts.as_ref().filter(|hsts| hsts.include_subdomains || hsts.preload);
     let alias_hsts = wide.and_then(|hsts| hsts_value(&Hsts { max_age: hsts.max_age, ..Hsts::default() }));
+    let fixed_status = entry.route.has(keys::RESPOND_STATUS).then(|| entry.route.get(keys::RESPOND_STATUS));
     Some(Box::new(EditHeaders {
         request_templates: Templates::take(&mut headers.request),
         response_templates: Templates::take(&mut headers.response),
@@ -51,6 +55,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         alias_response: alias_hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
         response_defaults,
         keeps_no_store: entry.route.has(keys::OIDC),
+        fixed_redirect: fixed_status.filter(StatusCode::is_redirection),
     }))
 }
 
@@ -104,6 +109,25 @@ impl Policy for EditHeaders {
         if is_uncached {
             response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
+        if let Some(status) = self.fixed_redirect {
+            undo_location_edit_unless_fixed(response, status);
+        }
+    }
+}
+
+/// Gives any response but the route's fixed redirect its own `Location` back. For example, a 401 gets none, and a
+/// redirect to a login page still leads there.
+#[cold]
+fn undo_location_edit_unless_fixed(response: &mut ResponseHead<'_>, fixed_status: StatusCode) {
+    let own = response.original.iter().find(|field| field.name.eq_ignore_ascii_case(LOCATION.as_ref()));
+    // A redirect to a login page may have the same status. But the fixed response has no `Location` before the edits.
+    if own.is_none() && response.status == fixed_status.as_u16() {
+        return;
+    }
+
+    match own.and_then(|field| HeaderValue::from_bytes(field.value).ok()) {
+        Some(location) => response.headers.set(LOCATION, location),
+        None => response.headers.remove(LOCATION),
     }
 }
 

@@ -146,6 +146,50 @@ async fn a_refusal_reaches_the_client_and_a_failure_refuses() {
     assert_eq!(upstream.connections(), 0);
 }
 
+/// Roo runs `redirect` before the login. So a redirect behind a login is a fixed response with a `Location` header.
+#[tokio::test]
+async fn a_visitor_who_is_refused_does_not_get_the_location_of_a_fixed_redirect() {
+    let (bench, auth) = (Bench::start(), AuthService::start().await);
+    let edits = [
+        ("set", "https://files.test/secret"),
+        ("set", "https://files.test/secret{path}"),
+        ("add", "https://files.test/secret"),
+        ("default", "https://files.test/secret"),
+    ];
+    for (operation, target) in edits {
+        let mut fixed = route(&auth.server.url());
+        fixed["respond"] = json!({"status": 302});
+        fixed["headers"]["response"][operation] = json!({"Location": target, "X-Site": "shop"});
+        bench.routes(&[("shop.test:http", fixed.to_string())]);
+
+        let admitted = target.replace("{path}", "/");
+        for (cookie, expected_status, expected_location) in [
+            ("Cookie: as=ann", 302, Some(admitted.as_str())),
+            ("Cookie: as=nobody", 302, Some("/login")),
+            ("Cookie: as=banned", 403, None),
+            ("Cookie: as=broken", 503, None),
+        ] {
+            let response = ask(&bench, &[cookie]).await;
+            assert_eq!(status(&response), expected_status, "{response}");
+            assert_eq!(field(&response, "location"), expected_location, "{operation}: {response}");
+            assert_eq!(response.contains("secret"), cookie.ends_with("ann"), "{operation}: {response}");
+            assert_eq!(field(&response, "x-site"), Some("shop"), "{operation}: {response}");
+        }
+
+        for (guard, expected_status) in [
+            (json!({"auth": {"basic": ["ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="]}}), 401),
+            (json!({"allow_clients": ["192.0.2.1"]}), 403),
+        ] {
+            let mut guarded = guard;
+            guarded["respond"] = fixed["respond"].clone();
+            guarded["headers"] = fixed["headers"].clone();
+            bench.routes(&[("shop.test:http", guarded.to_string())]);
+            let response = ask(&bench, &[]).await;
+            assert_eq!((status(&response), field(&response, "location")), (expected_status, None), "{response}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_service_is_balanced_and_pooled_but_not_after_connection_based_authentication() {
     let (bench, auth, upstream) = (Bench::start(), AuthService::start().await, Upstream::echo("shop").await);
