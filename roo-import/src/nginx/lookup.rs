@@ -10,19 +10,25 @@
 //! refuses is not used in those directories, and for a script the directory gets 400. An index file that it redirects,
 //! rewrites or proxies gives a warning. Anything else that it does with a fallback closes the rule.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::State;
 use super::syntax::Directive;
 use crate::rule::{self, GUARDS};
-use crate::{members, pattern, push, remove, text, texts};
+use crate::{members, pattern, push, quoted, remove, text, texts};
 
 pub(super) const PATH: &str = "{path}";
 pub(super) const DIRECTORY: &str = "{path}/";
 /// Marks a document that serves a file of an `internal` location.
 pub(super) const INTERNAL: &str = "internal";
 const LIMITS: [&str; 3] = ["rate_limit", "max_in_flight_per_client", "max_body_bytes"];
+/// Besides the guards and limits, the fields whose values in two locations are joined or compared one by one.
+const JOINED_FIELDS: [&str; 5] = ["fastcgi", "files", "headers", "rewrite", INTERNAL];
 
+const DIFFERENT_HEADERS: &str =
+    "leads to locations with different response headers, of which Roo sends one set; make them the same";
 const NOT_SUPPORTED: &str =
     "has a fallback for missing files that Roo lacks; use a file, a script, or an upstream for the same path";
 
@@ -208,7 +214,11 @@ impl State<'_> {
             self.compare_headers(document, &other["headers"]["response"], cause);
         }
         if rule::forwards(document) {
-            return (server(document) == server(other)).then(|| document.clone());
+            if server(document) != server(other) {
+                return None;
+            }
+            self.compare_upstream_settings(document, other, cause);
+            return Some(document.clone());
         }
         if document["files"]["list"] == true {
             self.context.warn(cause.fault("leads to an upstream, so Roo lists no directory here"));
@@ -228,8 +238,25 @@ impl State<'_> {
 
     fn compare_headers(&self, document: &Value, headers: &Value, cause: &Directive) {
         if values(&document["headers"]["response"]) != values(headers) {
+            self.context.warn(cause.fault(DIFFERENT_HEADERS));
+        }
+    }
+
+    /// Two locations that pass requests to the same server become one rule, which has the settings of `document`. Warns
+    /// if `other` has different settings, such as a longer `fastcgi_read_timeout`.
+    fn compare_upstream_settings(&self, document: &Value, other: &Value, cause: &Directive) {
+        if hidden_headers(document) != hidden_headers(other) {
+            self.context.warn(cause.fault(DIFFERENT_HEADERS));
+        }
+
+        let is_joined = |name: &&str| [&JOINED_FIELDS[..], &GUARDS, &LIMITS].iter().any(|names| names.contains(name));
+        let names: BTreeSet<_> = members(document).chain(members(other)).map(|(name, _)| name).collect();
+        let different = names.into_iter().filter(|name| !is_joined(name) && document[name] != other[name]);
+        let different: Vec<_> = different.map(quoted).collect();
+        if !different.is_empty() {
+            let names = different.join(", ");
             let fault =
-                "leads to locations with different response headers, of which Roo sends one set; make them the same";
+                format!("leads to locations that differ in {names}, but Roo uses one value; make them the same");
             self.context.warn(cause.fault(fault));
         }
     }
@@ -272,6 +299,11 @@ fn values(edits: &Value) -> serde_json::Map<String, Value> {
         .chain(members(&edits["add"]))
         .map(|(name, value)| (name.to_ascii_lowercase(), joined(value).into()))
         .collect()
+}
+
+/// The names of the response headers that a document removes.
+fn hidden_headers(document: &Value) -> BTreeSet<String> {
+    texts(&document["headers"]["response"]["remove"]).map(str::to_ascii_lowercase).collect()
 }
 
 /// Writes a document in Roo's form, without what Roo does by default.

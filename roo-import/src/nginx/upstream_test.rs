@@ -1,4 +1,4 @@
-//! Backup servers, `limit_conn`, and the directories for `X-Accel-Redirect`.
+//! Backup servers, `limit_conn`, the settings of PHP locations, and the directories for `X-Accel-Redirect`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -122,4 +122,33 @@ fn an_exact_internal_location_that_the_configuration_uses_itself_is_not_reported
     ] {
         assert_eq!(faithful(&site("", &format!("{body} {APP}")))["to"], "http://app");
     }
+}
+
+/// `/` runs `/index.php` in one location, and a missing file runs `/app/index.php` in another. Roo has one rule for both.
+#[test]
+fn two_php_locations_of_one_rule_are_reported_if_their_settings_differ() {
+    let with_settings = |fallback: &str, others: &str| {
+        let body = format!(
+            r"root /srv; index index.php; location / {{ try_files $uri $uri/ /app/index.php?$args; }}
+            location = /app/index.php {{ fastcgi_pass php:9000; {fallback} }}
+            location ~ \.php$ {{ fastcgi_pass php:9000; {others} }}"
+        );
+        site("", &body)
+    };
+
+    for (setting, warning) in [
+        ("fastcgi_hide_header X-Powered-By;", "different response headers"),
+        ("fastcgi_read_timeout 300s;", "differ in `body_timeout`, `response_timeout`"),
+        ("fastcgi_connect_timeout 5s;", "differ in `connect_timeout`"),
+        ("gzip on;", "differ in `compress`"),
+    ] {
+        for import in [with_settings(setting, ""), with_settings("", setting)] {
+            let warnings = specific(&import, "shop.test");
+            assert!(warnings.iter().any(|it| it.contains(warning)), "{setting} {warnings:?}");
+        }
+        assert_eq!(specific(&with_settings(setting, setting), "shop.test"), [""; 0], "{setting}");
+    }
+
+    let hidden = ["fastcgi_hide_header A; fastcgi_hide_header B;", "fastcgi_hide_header b; fastcgi_hide_header a;"];
+    assert_eq!(specific(&with_settings(hidden[0], hidden[1]), "shop.test"), [""; 0]);
 }
