@@ -8,6 +8,7 @@ use super::{Decision, Policy};
 use crate::fields::keys;
 use crate::message::failure::Failure;
 use crate::message::header_edits::{HeaderEdits, SharedEdits};
+use crate::message::local_reply::ROO_ERROR;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::response::ResponseHead;
@@ -30,9 +31,9 @@ struct EditHeaders {
     /// With `auth.oidc`. A cached redirect to the provider would repeat after the login, and a cached logout page would
     /// end no session.
     keeps_no_store: bool,
-    /// The status of `respond`, if that is a redirect. The edit of `Location` is then the route's content, which a
-    /// visitor who is refused must not see.
-    fixed_redirect: Option<StatusCode>,
+    /// With `respond` and an edit of `Location`. That header is then the route's content, which a visitor who is refused
+    /// must not see.
+    has_fixed_location: bool,
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
@@ -45,7 +46,8 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let hsts = settings.hsts.as_ref().and_then(hsts_value);
     let wide = settings.hsts.as_ref().filter(|hsts| hsts.include_subdomains || hsts.preload);
     let alias_hsts = wide.and_then(|hsts| hsts_value(&Hsts { max_age: hsts.max_age, ..Hsts::default() }));
-    let fixed_status = entry.route.has(keys::RESPOND_STATUS).then(|| entry.route.get(keys::RESPOND_STATUS));
+    let edits_location =
+        headers.response.edits(&LOCATION) || response_defaults.iter().any(|(name, _)| name == LOCATION);
     Some(Box::new(EditHeaders {
         request_templates: Templates::take(&mut headers.request),
         response_templates: Templates::take(&mut headers.response),
@@ -55,7 +57,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         alias_response: alias_hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
         response_defaults,
         keeps_no_store: entry.route.has(keys::OIDC),
-        fixed_redirect: fixed_status.filter(StatusCode::is_redirection),
+        has_fixed_location: edits_location && entry.route.has(keys::RESPOND_STATUS),
     }))
 }
 
@@ -109,23 +111,29 @@ impl Policy for EditHeaders {
         if is_uncached {
             response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
-        if let Some(status) = self.fixed_redirect {
-            undo_location_edit_unless_fixed(response, status);
+        if self.has_fixed_location {
+            undo_location_edit_unless_fixed(response, context.entry.route.get(keys::RESPOND_STATUS));
         }
     }
 }
 
-/// Gives any response but the route's fixed redirect its own `Location` back. For example, a 401 gets none, and a
+/// Gives any response but the route's fixed response its own `Location` back. For example, a 401 gets none, and a
 /// redirect to a login page still leads there.
 #[cold]
 fn undo_location_edit_unless_fixed(response: &mut ResponseHead<'_>, fixed_status: StatusCode) {
-    let own = response.original.iter().find(|field| field.name.eq_ignore_ascii_case(LOCATION.as_ref()));
-    // A redirect to a login page may have the same status. But the fixed response has no `Location` before the edits.
-    if own.is_none() && response.status == fixed_status.as_u16() {
+    let original = |name: HeaderName| {
+        let field = response.original.iter().find(|field| field.name.eq_ignore_ascii_case(name.as_ref()));
+        field.and_then(|field| HeaderValue::from_bytes(field.value).ok())
+    };
+    let own_location = original(LOCATION);
+
+    // A refusal or a redirect to a login page may have the same status. But the fixed response has neither header.
+    let is_fixed = response.status == fixed_status.as_u16() && own_location.is_none() && original(ROO_ERROR).is_none();
+    if is_fixed {
         return;
     }
 
-    match own.and_then(|field| HeaderValue::from_bytes(field.value).ok()) {
+    match own_location {
         Some(location) => response.headers.set(LOCATION, location),
         None => response.headers.remove(LOCATION),
     }

@@ -151,20 +151,23 @@ async fn a_refusal_reaches_the_client_and_a_failure_refuses() {
 async fn a_visitor_who_is_refused_does_not_get_the_location_of_a_fixed_redirect() {
     let (bench, auth) = (Bench::start(), AuthService::start().await);
     let edits = [
-        ("set", "https://files.test/secret"),
-        ("set", "https://files.test/secret{path}"),
-        ("add", "https://files.test/secret"),
-        ("default", "https://files.test/secret"),
+        (302, "set", "https://files.test/secret"),
+        (302, "set", "https://files.test/secret{path}"),
+        (301, "add", "https://files.test/secret"),
+        (302, "default", "https://files.test/secret"),
+        (201, "set", "https://files.test/secret"),
+        (401, "set", "https://files.test/secret"),
+        (403, "set", "https://files.test/secret"),
     ];
-    for (operation, target) in edits {
+    for (fixed_status, operation, target) in edits {
         let mut fixed = route(&auth.server.url());
-        fixed["respond"] = json!({"status": 302});
+        fixed["respond"] = json!({"status": fixed_status});
         fixed["headers"]["response"][operation] = json!({"Location": target, "X-Site": "shop"});
         bench.routes(&[("shop.test:http", fixed.to_string())]);
 
         let admitted = target.replace("{path}", "/");
         for (cookie, expected_status, expected_location) in [
-            ("Cookie: as=ann", 302, Some(admitted.as_str())),
+            ("Cookie: as=ann", fixed_status, Some(admitted.as_str())),
             ("Cookie: as=nobody", 302, Some("/login")),
             ("Cookie: as=banned", 403, None),
             ("Cookie: as=broken", 503, None),
