@@ -130,7 +130,11 @@ pub(super) const GUARDS: [&str; 3] = ["auth", "allow_clients", "deny_clients"];
 
 /// Adds `guards` to a document. All must hold, so two values of one field are an error.
 pub(super) fn guarded(mut document: Value, guards: &Value) -> Result<Value, String> {
-    if document.get("respond").is_some_and(|respond| respond.get("body").is_none()) && refuses(&document) {
+    // An error needs no guard, unless it has content. Caddy's `redir URL 401` has its content in `Location`.
+    let edits = members(&document["headers"]["response"]).flat_map(|(_, edits)| members(edits));
+    let has_location = edits.map(|(name, _)| name).any(|name| name.eq_ignore_ascii_case("location"));
+    let has_content = document["respond"].get("body").is_some() || has_location;
+    if document.get("respond").is_some() && refuses(&document) && !has_content {
         return Ok(document);
     }
     for (name, value) in members(guards) {
@@ -146,7 +150,9 @@ pub(super) fn guarded(mut document: Value, guards: &Value) -> Result<Value, Stri
         && let Some(redirect) = remove(&mut document, "redirect")
     {
         if redirect.get("from").is_some() {
-            return Err("redirects by a pattern behind a login, which Roo cannot do; redirect before the login".into());
+            let fault = "redirects by a pattern behind a login, which Roo cannot do; let the application redirect, or \
+                redirect before the login if the target may be public";
+            return Err(fault.into());
         }
         document["respond"]["status"] = redirect["status"].clone();
         document["headers"]["response"]["set"]["Location"] = redirect["to"].clone();

@@ -8,7 +8,9 @@ use http_body_util::Full;
 use serde_json::json;
 use tokio::process::Command;
 
-use crate::apply::{Cli, contains, expect, start};
+use super::generate::BCRYPT;
+use super::pair::{Backends, Pair, Request};
+use crate::apply::{AS_ANN, Cli, contains, expect, start};
 use crate::support::api::{request, send};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
@@ -103,6 +105,71 @@ async fn caddy_input_that_is_missing_here_is_refused() -> Result<()> {
     contains(&with_lan.run(print, 0).await?, &["`bind` is only for"])?;
     roo.write("guards/lan", "import \"{$MORE:more}/*\"\n")?;
     contains(&roo.run(print, 2).await?, &["its default is used", "guards/lan: line 1", "more/*"])
+}
+
+/// The options and the site that [`Pair::start`] needs.
+const PAIR_START: &str = "{\nadmin off\nauto_https off\n@BIND@\n}
+http://ready.test:@MAIN@, http://ready.test:@EXTRA@ {\nreverse_proxy UPSTREAM0\n}\n";
+
+#[tokio::test]
+async fn the_target_of_a_redirect_after_a_password_needs_that_password() -> Result<()> {
+    let statuses = [301, 302, 401];
+    let mut config = PAIR_START.to_owned();
+    for status in statuses {
+        let block = format!("route {{\nbasicauth {{\nann {BCRYPT}\n}}\nredir * /secret {status}\n}}");
+        config += &format!("http://s{status}.test:@MAIN@ {{\n{block}\n}}\n");
+    }
+    let backends = Backends::start("caddy").await?;
+    let pair = Pair::start(&backends, "caddy", &config).await?;
+
+    for status in statuses {
+        for (headers, wanted) in
+            [(String::new(), (401, None)), (format!("Authorization: {AS_ANN}\r\n"), (status, Some("/secret")))]
+        {
+            let (expected, got) =
+                pair.both(&Request { headers, ..Request::get(&format!("s{status}.test"), "/") }).await?;
+            for outcome in [&expected, &got] {
+                ensure!((outcome.status, outcome.location.as_deref()) == wanted, "{status}: {expected:?}, {got:?}");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Each directive protects the application's `/admin`, which clients request as `/admin/public/admin`.
+const GUARDS_AFTER_STRIPPING: [&str; 3] = ["basicauth /admin* {\nann HASH\n}", "respond /admin* 403", "abort /admin*"];
+
+/// Spellings of `/admin/public`. Caddy does not remove those with an escaped `..` from the path.
+const PREFIX_SPELLINGS: [&str; 5] =
+    ["/admin/public", "/x/../admin/public", "/x%2F../admin/public", "/x/%2e%2E/admin/public", "/%61dmin//public"];
+
+#[tokio::test]
+async fn a_guard_inside_handle_path_holds_for_every_spelling_of_the_prefix() -> Result<()> {
+    let mut config = PAIR_START.to_owned();
+    for (number, guard) in GUARDS_AFTER_STRIPPING.iter().enumerate() {
+        let guard = guard.replace("HASH", BCRYPT);
+        let block = format!("handle_path /admin/public/* {{\n{guard}\nreverse_proxy UPSTREAM0\n}}");
+        config += &format!("http://s{number}.test:@MAIN@ {{\n{block}\n}}\n");
+    }
+    let backends = Backends::start("caddy").await?;
+    let pair = Pair::start(&backends, "caddy", &config).await?;
+
+    for (number, guard) in GUARDS_AFTER_STRIPPING.iter().enumerate() {
+        let get = |path: &str| Request::get(&format!("s{number}.test"), path);
+        let (expected, got) = pair.both(&get("/admin/public/a.css")).await?;
+        ensure!(expected == got && got.status == 200, "{guard}: {expected:?}, {got:?}\n{}", pair.report);
+
+        for prefix in PREFIX_SPELLINGS {
+            let open = pair.target_behind_roo(&get(&format!("{prefix}/a.css"))).await?;
+            ensure!(open.as_deref() == Some("/a.css"), "{guard}: {prefix}/a.css is forwarded as {open:?}");
+
+            for rest in ["/admin", "/admin/x", "/%61dmin/x", "//admin/x", "/x/../admin/x", "/x%2F../admin/x"] {
+                let (_, got) = pair.both(&get(&format!("{prefix}{rest}"))).await?;
+                ensure!(matches!(got.status, 400 | 401 | 403), "{guard}: {prefix}{rest} gets {got:?}");
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The application sends `X-Policy` and `Cache-Control`.

@@ -8,7 +8,7 @@ use crate::apply::ANN;
 pub const SITES: usize = 32;
 pub const DIRECTORIES: [&str; 5] = ["/admin", "/api", "/api/v1", "/admin/public", "/app"];
 /// Of `password`, with the lowest cost.
-const BCRYPT: &str = "$2y$04$zgJbkxDLZtTcBWbPwsOeFespKQ8XIxbtIlwR2Z/Lqz/xbbMJOUe8K";
+pub const BCRYPT: &str = "$2y$04$zgJbkxDLZtTcBWbPwsOeFespKQ8XIxbtIlwR2Z/Lqz/xbbMJOUe8K";
 const NETWORKS: [&str; 4] = ["127.0.0.2", "127.0.0.3", "127.0.0.2/31", "127.0.0.0/29"];
 
 pub const NGINX_PHP: &str = r"fastcgi_split_path_info ^(.+?\.php)(/.*)$; fastcgi_pass FPM;

@@ -149,6 +149,12 @@ impl Pair {
         request.send(self.theirs).await
     }
 
+    /// The target that Roo's upstream receives for a request, in its exact spelling. `None` if Roo serves nothing.
+    pub async fn target_behind_roo(&self, request: &Request) -> Result<Option<String>> {
+        let response = request.exchange(self.ours).await?;
+        Ok(handler_and_target(&response).map(|(_, target)| target.to_owned()))
+    }
+
     /// Whether the report lists the site of a request as different or closed.
     pub fn is_reported(&self, request: &Request) -> bool {
         let entries = self.entries(request, &["differs", "closed"]);
@@ -272,7 +278,8 @@ impl Request {
         }
     }
 
-    async fn send(&self, ports: [SocketAddr; 2]) -> Result<Outcome> {
+    /// Sends the request, and returns the whole response.
+    async fn exchange(&self, ports: [SocketAddr; 2]) -> Result<String> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, self.client], 0).into())?;
         let mut stream = socket.connect(ports[self.port]).await?;
@@ -282,13 +289,19 @@ impl Request {
         stream.write_all(format!("{head}Content-Length: 0\r\nConnection: close\r\n\r\n").as_bytes()).await?;
         let mut response = String::new();
         tokio::time::timeout(PATIENCE, stream.read_to_string(&mut response)).await??;
+        Ok(response)
+    }
+
+    async fn send(&self, ports: [SocketAddr; 2]) -> Result<Outcome> {
+        let path = &self.path;
+        let response = self.exchange(ports).await?;
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
         let values = |name: &'static str| {
             let fields = head.lines().filter_map(|line| line.split_once(": "));
             fields.filter(move |(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value)
         };
         let status = response.get(9..12).map_or(Ok(0), str::parse)?;
-        let said = body.lines().find(|line| line.starts_with("served ")).and_then(|line| line.split_once(": "));
+        let said = handler_and_target(body);
         let served = said
             .or(body.starts_with("<?php").then_some(("source", path)))
             .map(|(by, target)| (by.to_owned(), cleaned(target)));
@@ -312,6 +325,11 @@ impl Request {
         });
         Ok(Outcome { status, served, location, headers })
     }
+}
+
+/// Reads a line such as `served from disk: /a.txt`, with which every upstream, script and file names itself.
+fn handler_and_target(response: &str) -> Option<(&str, &str)> {
+    response.lines().find(|line| line.starts_with("served "))?.split_once(": ")
 }
 
 /// The path as an application reads it, and the query. Proxies differ in which spelling they pass on.
