@@ -250,14 +250,16 @@ impl State<'_> {
         }
 
         let is_joined = |name: &&str| [&JOINED_FIELDS[..], &GUARDS, &LIMITS].iter().any(|names| names.contains(name));
-        let names: BTreeSet<_> = members(document).chain(members(other)).map(|(name, _)| name).collect();
-        let different = names.into_iter().filter(|name| !is_joined(name) && document[name] != other[name]);
-        let different: Vec<_> = different.map(quoted).collect();
-        if !different.is_empty() {
-            let names = different.join(", ");
-            let fault =
-                format!("leads to locations that differ in {names}, but Roo uses one value; make them the same");
-            self.context.warn(cause.fault(fault));
+        let names = members(document).chain(members(other)).map(|(name, _)| name);
+        let different = names.filter(|name| !is_joined(name) && document[name] != other[name]);
+        let settings: BTreeSet<_> = different.map(setting_in_words).collect();
+        if !settings.is_empty() {
+            self.context.warn(cause.fault(format!(
+                "leads from the location at {} to two locations that differ in {}; Roo uses the settings of only one \
+                 location, so make them the same",
+                self.location().place(),
+                Vec::from_iter(settings).join(" and "),
+            )));
         }
     }
 
@@ -299,6 +301,16 @@ fn values(edits: &Value) -> serde_json::Map<String, Value> {
         .chain(members(&edits["add"]))
         .map(|(name, value)| (name.to_ascii_lowercase(), joined(value).into()))
         .collect()
+}
+
+/// Describes a field of a route for somebody who knows only nginx's directives.
+fn setting_in_words(field: &str) -> String {
+    match field {
+        "response_timeout" | "body_timeout" => "the read or send timeout".into(),
+        "connect_timeout" => "the connect timeout".into(),
+        "compress" => "compression".into(),
+        other => quoted(other),
+    }
 }
 
 /// The names of the response headers that a document removes.

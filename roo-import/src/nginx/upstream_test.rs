@@ -138,9 +138,9 @@ fn two_php_locations_of_one_rule_are_reported_if_their_settings_differ() {
 
     for (setting, warning) in [
         ("fastcgi_hide_header X-Powered-By;", "different response headers"),
-        ("fastcgi_read_timeout 300s;", "differ in `body_timeout`, `response_timeout`"),
-        ("fastcgi_connect_timeout 5s;", "differ in `connect_timeout`"),
-        ("gzip on;", "differ in `compress`"),
+        ("fastcgi_read_timeout 300s;", "differ in the read or send timeout;"),
+        ("fastcgi_connect_timeout 5s;", "differ in the connect timeout;"),
+        ("gzip on;", "differ in compression;"),
     ] {
         for import in [with_settings(setting, ""), with_settings("", setting)] {
             let warnings = specific(&import, "shop.test");
