@@ -269,6 +269,33 @@ proptest! {
 }
 
 #[test]
+fn a_redirect_that_follows_a_login_is_served_with_a_warning() {
+    let middlewares = [
+        "m.password.basicauth.users=ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=",
+        "m.sso.forwardauth.address=http://auth:9091/verify",
+        "m.lan.ipallowlist.sourcerange=10.0.0.0/8",
+        "m.https.redirectscheme.scheme=https",
+        "m.moved.redirectregex.regex=/old",
+        "m.moved.redirectregex.replacement=/new",
+        "m.both.chain.middlewares=sso,moved",
+    ];
+    for (names, is_warned) in [
+        ("password,moved", true),
+        ("sso,lan,moved", true),
+        ("both", true),
+        ("moved,password", false),
+        ("lan,moved", false),
+        ("password,https", false),
+    ] {
+        let listed = format!("r.web.middlewares={names}");
+        let (routes, problems) = site(&[&middlewares[..], &[&listed]].concat());
+        assert!(routes.len() == 1 && !routes[0].contains("closed"), "{names}: {routes:?}");
+        assert_eq!(problems.len(), usize::from(is_warned), "{names}: {problems:?}");
+        assert!(problems.iter().all(|it| it.contains("anybody can see the target")), "{names}: {problems:?}");
+    }
+}
+
+#[test]
 fn a_router_without_entry_points_is_on_every_port_with_that_ports_middlewares() {
     let entry_points = "outer=https:8443+sso@file, plain=http:8080, traefik=https:9000, lan=off".parse().unwrap();
     let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };

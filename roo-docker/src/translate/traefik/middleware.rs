@@ -76,7 +76,10 @@ fn one<'a>(all: &All<'a>, name: &str, declared: &Options<'a>, effects: &mut Effe
         }
         "headers" => headers::apply(&mut options, effects),
         "redirectscheme" => redirect_scheme(&mut options, effects),
-        "redirectregex" => redirect_regex(&mut options, effects),
+        "redirectregex" => {
+            warn_of_redirect_after_login(label, effects);
+            redirect_regex(&mut options, effects)
+        }
         "stripprefix" | "stripprefixregex" | "addprefix" | "replacepath" | "replacepathregex" => {
             path_step(kind, &mut options).map(|step| effects.steps.push(step)).is_some()
         }
@@ -201,6 +204,16 @@ fn redirect_scheme(options: &mut Options<'_>, effects: &mut Effects) -> bool {
     let port = port.map(|port| format!(":{port}")).unwrap_or_default();
     effects.redirect_scheme(scheme != "http", &format!("{scheme}://{{host}}{port}{{path}}"), status);
     true
+}
+
+/// Traefik sends a redirect that follows a login only to visitors who have logged in, but Roo redirects first. The router
+/// stays open: the login still protects the application, and only the user knows whether a target is secret.
+fn warn_of_redirect_after_login(label: &str, effects: &mut Effects) {
+    if ["auth.basic", "auth.forward"].iter().any(|name| effects.fields.contains_key(*name)) {
+        let message = "follows a login, but Roo redirects before the login, so anybody can see the target. If the \
+            target may be public, list the redirect first. Otherwise remove it, and let the application redirect";
+        effects.warn(label, message);
+    }
 }
 
 fn redirect_regex(options: &mut Options<'_>, effects: &mut Effects) -> bool {
