@@ -165,6 +165,9 @@ impl Case {
         if warns("a directory without an index file") && self.has_no_index(pair, expected, got).await? {
             return Ok(true);
         }
+        if warns("or needless escapes") && self.is_like_clean_path(pair, got).await? {
+            return Ok(true);
+        }
         if matches!(expected.status, 0 | 401 | 403) && got.served.is_some() {
             return Ok(false);
         }
@@ -218,6 +221,29 @@ impl Case {
                 && (is_refused || is_odd || self.is_protected_elsewhere(pair, expected, got).await?))
     }
 
+    /// Whether the original misreads this spelling, and Roo does exactly what the original does when the same client sends
+    /// the clean path. Roo then loses no guard, because the client can get the same response from the original.
+    async fn is_like_clean_path(&self, pair: &Pair, got: &Outcome) -> Result<bool> {
+        let path = &self.request.path;
+        // Caddy enters `handle_path /pub/*` for `/a%2F../pub/x`, but leaves the prefix in the path. The rules inside the
+        // block then see `/pub/x` instead of `/x`.
+        let keeps_prefix = pair.proxy == "caddy" && (path.contains("%2F..") || path.contains("/%2e%2E"));
+        // Caddy and Traefik read `/api/.` as `/api`, where RFC 3986 has `/api/`.
+        let loses_slash = pair.proxy != "nginx" && (path.ends_with("/.") || path.ends_with("/.."));
+        if !keeps_prefix && !loses_slash {
+            return Ok(false);
+        }
+
+        // An outcome has only the cleaned target. But an upstream might read `/admin%2F../x` as a path below `/admin`.
+        let target = pair.target_behind_roo(&self.request).await?;
+        if target.is_some_and(|target| target.contains("..") || target.contains("%2e%2E")) {
+            return Ok(false);
+        }
+
+        let (expected_for_clean_path, _) = pair.both(&self.with_path(cleaned(path))).await?;
+        Ok(expected_for_clean_path == *got)
+    }
+
     /// Among Traefik's routers, Roo chooses by whole segments of the path as it came. It may not lose a guard by that.
     fn is_for_other_router(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> bool {
         pair.proxy == "traefik" && !self.has_clear_segments && (expected.served.is_some() || got.served.is_none())
@@ -225,40 +251,84 @@ impl Case {
 
     /// Whether nginx finds no index file that it may serve, and Roo goes on with the next one or as for a missing file.
     async fn has_no_index(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> Result<bool> {
-        let path = cleaned(&self.request.path);
-        if pair.proxy != "nginx" || !matches!((expected.status, path.ends_with('/')), (301, false) | (403, true)) {
+        if pair.proxy != "nginx" {
             return Ok(false);
         }
-        let ask = async |end| pair.original(&self.with_path(format!("{}{end}", path.trim_end_matches('/')))).await;
-        let (directory, missing) = (ask("/").await?, ask(if path.ends_with('/') { "/none/" } else { "-none" }).await?);
-        let is_proxied = directory.handler().contains("host=") && ask("/a.txt").await?.handler() == "served from disk";
-        let is_source = directory.handler() == "source" && pair.warns(&self.request, "`.php` in its name");
-        let lacks_index = directory.status == 403 || is_proxied || is_source;
-        let is_like_missing = got.status == 405 || missing.status == got.status && missing.handler() == got.handler();
+
+        let path = cleaned(&self.request.path);
+        let directory = path.trim_end_matches('/');
+        // Roo never sends a script's source. nginx does for `deny all` if `satisfy any` lets a password override that.
+        let index_is_source = self.get_with_password(pair, format!("{directory}/")).await?.handler() == "source"
+            && pair.warns(&self.request, "`.php` in its name");
+        let ask = async |end| pair.original(&self.with_path(format!("{directory}{end}"))).await;
+        let (lacks_index, missing) = match (expected.status, path.ends_with('/')) {
+            (301, false) => {
+                let with_slash = ask("/").await?;
+                let is_proxied =
+                    with_slash.handler().contains("host=") && ask("/a.txt").await?.handler() == "served from disk";
+                let is_unused = with_slash.status == 403 || is_proxied || index_is_source;
+                (is_unused || !self.serves_index_file(pair, directory).await?, "-none")
+            }
+            (status, true) => (status == 403 || index_is_source, "/none/"),
+            _ => return Ok(false),
+        };
+
+        let missing = ask(missing).await?;
+        // Where nginx answers 405 for a POST to a fallback page, Roo may answer 404.
+        let is_wrong_method = got.status == 405 || (missing.status, got.status) == (405, 404);
+        let is_like_missing = is_wrong_method || missing.status == got.status && missing.handler() == got.handler();
         Ok(lacks_index && (is_like_missing || ask("/index.html").await? == *got))
+    }
+
+    /// Whether the original serves an index file of `directory` under that file's own path, and not just a fallback.
+    async fn serves_index_file(&self, pair: &Pair, directory: &str) -> Result<bool> {
+        let page = self.get_with_password(pair, format!("{directory}/index.html")).await?;
+        let fallback = self.get_with_password(pair, format!("{directory}/none.html")).await?;
+        let script = self.get_with_password(pair, format!("{directory}/index.php")).await?;
+        Ok(page.handler() == "served from disk" && page.served != fallback.served
+            || script.handler() == format!("served by {directory}/index.php"))
+    }
+
+    async fn get_with_password(&self, pair: &Pair, path: String) -> Result<Outcome> {
+        let password = format!("Authorization: {AS_ANN}\r\n");
+        let headers = self.request.headers.replace(&password, "") + &password;
+        pair.original(&Request { method: "GET", headers, ..self.with_path(path) }).await
     }
 
     fn with_path(&self, path: String) -> Request {
         Request { path, ..self.request.clone() }
     }
 
-    /// Whether the original refuses another path of what it has served, for which Roo answers 400. A path that only lacks
-    /// the final slash of a refused one must be redirected.
+    /// The other paths of the content that the original has served or redirected to.
+    async fn other_paths(&self, pair: &Pair, expected: &Outcome) -> Result<Vec<String>> {
+        let path = &self.request.path;
+        let target_of = |outcome: &Outcome| outcome.served.as_ref().map(|(_, target)| target.clone());
+        let shorter = ["/", "index.html", "/index.html"].iter().filter_map(|end| path.strip_suffix(end));
+        let script = expected.handler().strip_prefix("served by ");
+        let mut others: Vec<_> = shorter.chain(script).map(str::to_owned).collect();
+        others.extend(target_of(expected));
+        others.extend(expected.location.clone());
+
+        // A path that only lacks the final slash of a refused path must be redirected, and may not get 400. So the
+        // directory counts only if the original serves it to this client.
+        let directory = format!("{}/", path.trim_end_matches('/'));
+        let as_directory = pair.original(&Request { method: "GET", ..self.with_path(directory.clone()) }).await?;
+        if let Some(target) = target_of(&as_directory) {
+            others.extend([target, format!("{directory}index.html"), directory]);
+        }
+
+        Ok(others.iter().filter_map(|other| other.split('?').next()).map(str::to_owned).collect())
+    }
+
+    /// Whether the original refuses some client at another path of the content for which Roo answers 400 or 308.
     async fn is_protected_elsewhere(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> Result<bool> {
         let Request { path, headers, .. } = &self.request;
-        let target = expected.served.as_ref().and_then(|(_, target)| target.split('?').next());
-        let directory = format!("{path}/");
         let others = match got.status {
-            308 => [Some(directory.as_str()), None, None, None],
-            _ => [
-                path.strip_suffix('/'),
-                path.strip_suffix("index.html"),
-                target,
-                expected.handler().strip_prefix("served by "),
-            ],
+            308 => vec![format!("{path}/")],
+            _ => self.other_paths(pair, expected).await?,
         };
         let headers = headers.replace(&format!("Authorization: {AS_ANN}\r\n"), "");
-        for other in others.into_iter().flatten().filter(|other| other.starts_with('/') && other != path) {
+        for other in others.iter().filter(|other| other.starts_with('/') && *other != path) {
             for (client, method) in CLIENTS.into_iter().flat_map(|client| [(client, "GET"), (client, "POST")]) {
                 for headers in [headers.clone(), String::new()] {
                     let anonymous = Request { client, method, headers, ..self.with_path(other.to_owned()) };
