@@ -151,7 +151,10 @@ impl<V: Vault> OrderRunner<V> {
         let Some(mut stored) = self.store.order(name).await? else { return Ok(None) };
 
         let age = self.store.now().duration_since(stored.created_at);
-        if stored.directory == config.directory && age < ORDER_AGE_MAX {
+        // A node may have stopped between saving a certificate and removing its order. That order would return the same
+        // certificate again, even as the replacement after a revocation.
+        let is_finished = former.is_some_and(|former| stored.has_produced(former));
+        if stored.directory == config.directory && age < ORDER_AGE_MAX && !is_finished {
             let beside = former.and_then(Certificate::beside);
             let former = if stored.first.is_some() { beside.as_ref() } else { former };
             let mut order = match stored.url.clone() {

@@ -67,6 +67,12 @@ pub(crate) struct ActiveOrder {
 }
 
 impl StoredOrder {
+    /// Whether `certificate` came from this order. Every order has a new key.
+    pub(crate) fn has_produced(&self, certificate: &Certificate) -> bool {
+        let first_key = self.first.as_ref().map_or(&self.key_pem, |first| &first.key_pem);
+        *first_key == certificate.key_pem
+    }
+
     /// The record that is in the DNS, and since when. An order has one name, so it needs one record.
     pub(crate) fn written(&self) -> Option<(&DnsRecord, Timestamp)> {
         self.records.last().zip(self.written_at)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use roo_acme::{Certificate, Meant, Reason, Revocation, Wish};
+use roo_acme::{Certificate, Item, Meant, Reason, Revocation, Wish};
 
 use super::ca::Incident::Problem;
 use super::ca::{Ca, Rules};
@@ -54,6 +54,37 @@ async fn a_revocation_is_not_lost_with_the_wish_before_and_hits_no_other_certifi
     assert_eq!((second.revoked, world.ca.revocations()), (None, 1));
     assert_eq!(world.cluster.attempts("a.example"), None);
     assert!(world.cluster.wishes.borrow().is_empty());
+}
+
+/// A node can stop after it has saved a certificate, and before it has removed that certificate's order.
+#[tokio::test(start_paused = true)]
+async fn a_renewal_or_a_replacement_does_not_continue_the_order_of_the_current_certificate() {
+    for revokes in [false, true] {
+        let world = World::new(1, |clock| Ca::new(rules(Duration::from_secs(10)), clock));
+        world.cluster.want(&["a.example"]);
+        world.ordered("a.example").await;
+        let item = Item::Order { name: "a.example".to_owned() };
+        let mut last_stored = Vec::new();
+        while let Some(stored) = world.cluster.item(&item) {
+            last_stored = stored;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let first = world.cluster.certificate("a.example").unwrap();
+        world.cluster.put_item(item, last_stored);
+
+        let mut wish = if revokes { revoked(world.now(), &first) } else { renewed(world.now()) };
+        if let Some(revocation) = &mut wish.revoke {
+            revocation.renew = true;
+        }
+        world.cluster.wish("a.example", wish);
+        tokio::time::sleep(HOUR / 2).await;
+
+        let second = world.cluster.certificate("a.example").unwrap();
+        assert_ne!(second.serial, first.serial, "with a revocation: {revokes}");
+        assert!(second.key_pem != first.key_pem, "the key is the same; with a revocation: {revokes}");
+        assert!(world.cluster.wishes.borrow().is_empty());
+        world.no_order("a.example");
+    }
 }
 
 #[tokio::test(start_paused = true)]
