@@ -152,6 +152,7 @@ async fn a_handshake_for_an_unknown_domain_wakes_nothing() -> Result<()> {
         let services = vec![scaled("web", 0, &[("roo.scale", "0..1")])];
         let daemon = Daemon::start(&context, "manager", State { services, ..State::default() })?;
         let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+        node.ready().await?;
         is_in_state(&node, "web", "sleeping").await?;
         let mut route: Value = node.api.value("com.roo.host:web.test:http").await?.unwrap_or_default().parse()?;
         route = json!({ "to": route["to"], "domains": { "ask": "/check" } });

@@ -67,8 +67,9 @@ async fn a_route_chooses_its_issuer_and_a_private_name_stays_at_its_own_ca() -> 
     ensure!(!pebble.log().contains("nas.lan") && !pebble.log().contains("secret.example"), "{}", tail(&pebble.log()));
 
     let before = shown(&node, "old.lan").await?;
-    cli::ok(&node, &["cert", "renew", "old.lan"]).await?;
+    let renewed = cli::ok(&node, &["cert", "renew", "old.lan"]).await;
     let after = shown(&node, "old.lan").await?;
+    renewed.with_context(|| format!("{after}\n{}\n{}", tail(&node.process.output()), tail(&pebble.log())))?;
     ensure!(after["source"] == directory.as_str() && after["serial"] != before["serial"], "{before} {after}");
     Ok(())
 }
