@@ -234,9 +234,13 @@ impl Case {
             return Ok(false);
         }
 
-        // An outcome has only the cleaned target. But an upstream might read `/admin%2F../x` as a path below `/admin`.
-        let target = pair.target_behind_roo(&self.request).await?;
-        if target.is_some_and(|target| target.contains("..") || target.contains("%2e%2E")) {
+        // An outcome has only the cleaned target. But an upstream might read `/admin%2F../x` as a path below `/admin`, and
+        // `/api/.` as `/api`.
+        let target = pair.target_behind_roo(&self.request).await?.unwrap_or_default();
+        let forwarded = target.split('?').next().unwrap_or_default();
+        let has_parent = forwarded.contains("..") || forwarded.contains("%2e%2E");
+        let has_final_dot = forwarded.ends_with("/.") && cleaned(forwarded) != "/";
+        if has_parent || has_final_dot {
             return Ok(false);
         }
 
