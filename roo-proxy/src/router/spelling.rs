@@ -3,7 +3,7 @@
 //! - Roo always decodes letters, digits and other unreserved characters, so `/%61dmin` is `/admin`.
 //! - In the *cleaned* path, `//` is merged, `.` and `..` are resolved, and `%2F` is decoded.
 //! - An application may also decode the path once or twice, read `\` as `/`, drop `;…`, or read `//x/admin` as a host
-//!   and a path. It may ignore upper and lower case, final dots and a final slash.
+//!   and a path. It may ignore upper and lower case, final dots and a final slash, and resolve `/api/.` to `/api`.
 
 use std::borrow::Cow;
 
@@ -106,7 +106,7 @@ pub(super) fn folded(path: &str) -> String {
 /// One thing that some upstreams do to a path.
 type Step = fn(&[u8]) -> Vec<u8>;
 
-const STEPS: [Step; 11] = [
+const STEPS: [Step; 12] = [
     |path| decode(path, |_| true),
     // After an upstream's last decoding, a `%` is text.
     |path| decode(path, |byte| byte != b'%'),
@@ -119,6 +119,7 @@ const STEPS: [Step; 11] = [
     without_authority,
     merge_slashes,
     resolve_dots,
+    resolve_dots_without_new_slash,
 ];
 
 /// Bounds on the work for one request.
@@ -254,6 +255,17 @@ fn resolve_dots(path: &[u8]) -> Vec<u8> {
     resolved
 }
 
+/// RFC 3986 resolves `/api/.` and `/api/x/..` to `/api/`. Go's `path.Clean`, Node's `path.normalize` and Python's
+/// `posixpath.normpath` resolve both to `/api`, and so do the servers that use those functions.
+fn resolve_dots_without_new_slash(path: &[u8]) -> Vec<u8> {
+    let mut resolved = resolve_dots(path);
+    let has_new_slash = resolved.ends_with(b"/") && !path.ends_with(b"/");
+    if has_new_slash && resolved != b"/" {
+        resolved.pop();
+    }
+    resolved
+}
+
 /// Fuzz target: the quick checks of a path agree with its readings, and canonical forms are stable.
 #[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz(input: &[u8]) {
@@ -293,6 +305,13 @@ mod tests {
             [("/a/b/c/./../../g", "/a/g"), ("/../..", "/"), ("/a//../b", "/a/b"), ("/a/b/..", "/a/")]
         {
             assert_eq!(resolve_dots(path.as_bytes()), resolved.as_bytes());
+        }
+    }
+
+    #[test]
+    fn a_final_dot_segment_may_be_resolved_without_a_slash() {
+        for (path, resolved) in [("/api/.", "/api"), ("/api/x/..", "/api"), ("/api/x/../", "/api/"), ("/api/..", "/")] {
+            assert_eq!(resolve_dots_without_new_slash(path.as_bytes()), resolved.as_bytes());
         }
     }
 

@@ -3,6 +3,7 @@
 mod bypass;
 mod cleaned;
 mod explain;
+mod final_dot;
 mod guard_examples;
 pub(crate) mod lenient_upstreams;
 mod matching;
