@@ -221,6 +221,57 @@ fn a_shadowed_router_is_reported() {
 }
 
 #[test]
+fn a_prefix_with_a_final_slash_does_not_shadow_the_guard_of_the_path_without_that_slash() {
+    let common = [
+        "r.open.rule=Host(`a.example`) && PathPrefix(`/api/`)",
+        "r.open.tls=true",
+        "r.open.priority=100",
+        "r.guard.tls=true",
+        "r.guard.priority=50",
+        "r.guard.middlewares=lan",
+        "m.lan.ipallowlist.sourcerange=::1",
+    ];
+    for (path, expected) in [
+        ("Path(`/api`)", "https://a.example/api/;guard match={exact:/api} priority=50 allow_clients=[::1]"),
+        ("PathPrefix(`/api`)", "https://a.example/api/ allow_clients=[::1]"),
+        (
+            "PathPrefix(`/api`) && Method(`PUT`)",
+            "https://a.example/api/;guard match={methods:[PUT]} priority=50 allow_clients=[::1]",
+        ),
+    ] {
+        let rule = format!("r.guard.rule=Host(`a.example`) && {path}");
+        let (routes, problems) = site(&[&common[..], &[&rule]].concat());
+        assert!(routes.iter().any(|route| route == expected), "{path}: {routes:?}");
+        assert!(routes.concat().contains("/api/;open match={not:[{exact:/api}]}"), "{path}: {routes:?}");
+        assert_eq!(problems, [""; 0], "{path}");
+    }
+
+    // These routers match no path that `open` leaves to them.
+    for path in ["PathPrefix(`/api/`)", "PathPrefix(`/api/v1/`)", "Path(`/api/x`)"] {
+        let rule = format!("r.guard.rule=Host(`a.example`) && {path}");
+        let (routes, problems) = site(&[&common[..], &[&rule]].concat());
+        assert!(!routes.concat().contains("allow_clients"), "{path}: {routes:?}");
+        assert!(problems.concat().contains("as in Traefik, router 'open' has priority"), "{path}: {problems:?}");
+    }
+}
+
+#[test]
+fn a_router_that_loses_only_the_path_without_a_final_slash_is_told_the_cause_and_the_fix() {
+    let lines = [
+        "r.api.rule=Host(`a.example`) && PathPrefix(`/api/`)",
+        "r.api.tls=true",
+        "r.page.rule=Host(`a.example`) && Path(`/api`)",
+        "r.page.tls=true",
+    ];
+    let (_, problems) = site(&lines);
+    assert!(matches!(&problems[..], [only] if only.contains("in Roo, router 'api' also matches /api")), "{problems:?}");
+
+    let (routes, problems) = site(&[&lines[..], &["r.page.priority=100"]].concat());
+    assert!(routes.concat().contains("/api/;page match={exact:/api}"), "{routes:?}");
+    assert_eq!(problems, [""; 0]);
+}
+
+#[test]
 fn roo_labels_win_and_printed_labels_replace_their_router() {
     assert_eq!(site(&["roo.compress=true"]), (vec!["https://a.example compress=true".to_owned()], vec![]));
     assert_eq!(site(&["roo.routes.web.policies=p"]).0, ["https://a.example policies=[p]"]);
@@ -292,6 +343,8 @@ fn a_redirect_that_follows_a_login_is_served_with_a_warning() {
         assert!(routes.len() == 1 && !routes[0].contains("closed"), "{names}: {routes:?}");
         assert_eq!(problems.len(), usize::from(is_warned), "{names}: {problems:?}");
         assert!(problems.iter().all(|it| it.contains("anybody can see the target")), "{names}: {problems:?}");
+        // Other routers may list the same middleware before their login, so the warning is about this router's list.
+        assert!(problems.iter().all(|it| it.contains("routers.web.middlewares")), "{names}: {problems:?}");
     }
 }
 

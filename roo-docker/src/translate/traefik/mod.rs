@@ -124,15 +124,26 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
 }
 
 /// The warning for a router whose requests all go to `winner`, if it needs one.
-fn shadow_warning(loser: &Candidate<'_, '_>, winner: &Router<'_>, listener: Listener, origin: &str) -> Option<Problem> {
+fn shadow_warning(
+    loser: &Candidate<'_, '_>,
+    winner: &Candidate<'_, '_>,
+    listener: Listener,
+    origin: &str,
+) -> Option<Problem> {
     let effects = &loser.router.listeners[&listener];
     if effects.always_redirects() || effects.is_internal || !loser.router.rule.iter().any(rule::is_bound_to_names) {
         return None;
     }
 
     let prefix = &loser.term.prefix;
-    let name = winner.name;
-    let message = format!("gets no requests at {origin}{prefix}: as in Traefik, router '{name}' has priority");
+    let name = winner.router.name;
+    let cause = match winner.term.bare.as_ref().filter(|_| loser.term.may_match_bare_path_of(&winner.term)) {
+        Some(bare) => format!(
+            "in Roo, router '{name}' also matches {bare}. To serve {bare} with this router, give it the higher priority"
+        ),
+        None => format!("as in Traefik, router '{name}' has priority"),
+    };
+    let message = format!("gets no requests at {origin}{prefix}: {cause}");
     Some(problem(loser.router.service, loser.router.label, Severity::Warning, &message))
 }
 

@@ -18,13 +18,15 @@ pub(super) struct Candidate<'r, 'a> {
 }
 
 /// Returns the candidates that can win, each with conditions that leave out the requests of better routers at shorter prefixes.
-/// `on_shadowed` is called with each other candidate and the router that takes all of its requests.
+/// `on_shadowed` is called with each other candidate and the candidate that takes all of its requests.
 pub(super) fn resolve<'r, 'a>(
     mut candidates: Vec<Candidate<'r, 'a>>,
-    mut on_shadowed: impl FnMut(&Candidate<'r, 'a>, &'r Router<'a>),
+    mut on_shadowed: impl FnMut(&Candidate<'r, 'a>, &Candidate<'r, 'a>),
 ) -> Vec<Candidate<'r, 'a>> {
     // Among equal priorities Traefik's order is undefined.
     candidates.sort_by_key(|one| (Reverse(one.router.priority), !one.restricts_access, Reverse(one.term.prefix.len())));
+
+    let left_paths: Vec<_> = (0..candidates.len()).map(|place| left_path(&candidates[place..])).collect();
 
     let mut winners = Vec::new();
     for (place, candidate) in candidates.iter().enumerate() {
@@ -35,9 +37,13 @@ pub(super) fn resolve<'r, 'a>(
                 && other.term == candidate.term;
             !std::ptr::eq(other.router, candidate.router) && other.term.contains(&candidate.term) && !is_conflict
         };
-        let better = || candidates[..place].iter().filter(is_better);
-        if let Some(winner) = better().find(|other| other.term.conditions.is_empty()) {
-            on_shadowed(candidate, winner.router);
+        // If `PathPrefix(/api/)` leaves `/api` to other routers, it does not shadow `Path(/api)`.
+        let takes_all = |(other, left): &(&Candidate<'_, '_>, &Option<&String>)| {
+            let leaves_a_path = left.is_some() && candidate.term.may_match_bare_path_of(&other.term);
+            is_better(other) && other.term.conditions.is_empty() && !leaves_a_path
+        };
+        if let Some((winner, _)) = candidates[..place].iter().zip(&left_paths).find(takes_all) {
+            on_shadowed(candidate, winner);
             continue;
         }
 
@@ -47,21 +53,23 @@ pub(super) fn resolve<'r, 'a>(
         };
         // The service that wrote the conditions pays for their copies.
         let is_paid = |other: &&Candidate<'_, '_>| other.router.budget.spend(OBJECT + other.term.cost()).is_some();
-        let excluded = better().filter(is_passed_over).filter(is_paid);
+        let excluded = candidates[..place].iter().filter(is_better).filter(is_passed_over).filter(is_paid);
         let mut excluded: Vec<_> = excluded.filter_map(|other| other.term.to_match()).collect();
-
-        let protects_bare = |other: &Candidate<'_, '_>| {
-            other.restricts_access
-                && !std::ptr::eq(other.router, candidate.router)
-                && other.term.contains(&candidate.term)
-        };
-        if candidates[place..].iter().any(protects_bare) {
-            excluded.extend(candidate.term.bare.as_ref().map(|bare| json!({ "exact": bare })));
-        }
+        excluded.extend(left_paths[place].map(|bare| json!({ "exact": bare })));
 
         let mut term = candidate.term.clone();
         term.conditions.extend((!excluded.is_empty()).then(|| json!({ "not": excluded })));
         winners.push(Candidate { term, ..*candidate });
     }
     winners
+}
+
+/// The path that the first candidate leaves to the others, which have lower priorities. In Roo, `PathPrefix(/api/)` also matches
+/// `/api`. It must leave that path if a router that restricts access may get it in Traefik.
+fn left_path<'c>(candidates: &'c [Candidate<'_, '_>]) -> Option<&'c String> {
+    let (first, others) = candidates.split_first()?;
+    let is_protecting = |other: &Candidate<'_, '_>| {
+        other.restricts_access && !std::ptr::eq(other.router, first.router) && other.term.contains(&first.term)
+    };
+    first.term.bare.as_ref().filter(|_| others.iter().any(is_protecting))
 }

@@ -30,6 +30,11 @@ impl Term {
         other.prefix.starts_with(&self.prefix)
     }
 
+    /// Whether this term may match the [bare path](Term::bare) of `other` in Traefik, as `Path(/api)` does for `PathPrefix(/api/)`.
+    pub(super) fn may_match_bare_path_of(&self, other: &Self) -> bool {
+        other.bare.is_some() && self.bare.is_none() && self.prefix == other.prefix
+    }
+
     /// The cost of copying it.
     pub(super) fn cost(&self) -> usize {
         self.prefix.len() + budget::cost(&self.conditions)
