@@ -274,7 +274,9 @@ impl Generator {
         for (site, (host, is_extra)) in Self::origins().enumerate().skip(1) {
             let mut directories = DIRECTORIES;
             self.rng.shuffle(&mut directories);
-            for (number, directory) in ["", directories[0], directories[1], directories[2]].into_iter().enumerate() {
+            // Two routers name the first directory, so that `Path(/api)` may meet `PathPrefix(/api/)`.
+            let named = ["", directories[0], directories[1], directories[2], directories[0]];
+            for (number, directory) in named.into_iter().enumerate() {
                 let name = format!("r{site}-{number}");
                 let rules = [
                     "PathPrefix(`@`)",
@@ -289,8 +291,11 @@ impl Generator {
                     format!(" && {}", self.fill(&rules).replace('@', directory))
                 };
                 http["middlewares"][&name] = match self.rng.u8(..5) {
-                    0 => json!({ "ipAllowList": { "sourceRange": [self.one(&NETWORKS)] } }),
-                    1 => json!({ "chain": { "middlewares": ["password"] } }),
+                    // Behind `ClientIP`, a list may refuse nobody, and no request could then show that it is a guard.
+                    0 if !rule.contains("ClientIP") => {
+                        json!({ "ipAllowList": { "sourceRange": [self.one(&NETWORKS)] } })
+                    }
+                    0 | 1 => json!({ "chain": { "middlewares": ["password"] } }),
                     2 if number > 0 => json!({ "stripPrefix": { "prefixes": [directory] } }),
                     _ => json!({ "compress": {} }),
                 };
