@@ -265,6 +265,8 @@ fn a_router_that_loses_only_the_path_without_a_final_slash_is_told_the_cause_and
     ];
     let (_, problems) = site(&lines);
     assert!(matches!(&problems[..], [only] if only.contains("in Roo, router 'api' also matches /api")), "{problems:?}");
+    // A higher priority for `PathPrefix(/api)` would also take `/api/x`, and its login, from the other router.
+    assert!(problems[0].contains("give a router with Path(`/api`) a higher priority"), "{problems:?}");
 
     let (routes, problems) = site(&[&lines[..], &["r.page.priority=100"]].concat());
     assert!(routes.concat().contains("/api/;page match={exact:/api}"), "{routes:?}");

@@ -139,7 +139,8 @@ fn shadow_warning(
     let name = winner.router.name;
     let cause = match winner.term.bare.as_ref().filter(|_| loser.term.may_match_bare_path_of(&winner.term)) {
         Some(bare) => format!(
-            "in Roo, router '{name}' also matches {bare}. To serve {bare} with this router, give it the higher priority"
+            "in Roo, router '{name}' also matches {bare}. To route that path as Traefik does, give a router with \
+             Path(`{bare}`) a higher priority than '{name}'"
         ),
         None => format!("as in Traefik, router '{name}' has priority"),
     };
