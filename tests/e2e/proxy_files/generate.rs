@@ -274,7 +274,7 @@ impl Generator {
         for (site, (host, is_extra)) in Self::origins().enumerate().skip(1) {
             let mut directories = DIRECTORIES;
             self.rng.shuffle(&mut directories);
-            // Two routers name the first directory, so that `Path(/api)` may meet `PathPrefix(/api/)`.
+            // The last router takes what is below the first directory, so that `PathPrefix(/api/)` may meet `Path(/api)`.
             let named = ["", directories[0], directories[1], directories[2], directories[0]];
             for (number, directory) in named.into_iter().enumerate() {
                 let name = format!("r{site}-{number}");
@@ -285,10 +285,10 @@ impl Generator {
                     "PathPrefix(`@`) && Method(`POST`)",
                     "PathPrefix(`@`) && ClientIP(`NETWORK`)",
                 ];
-                let rule = if number == 0 {
-                    String::new()
-                } else {
-                    format!(" && {}", self.fill(&rules).replace('@', directory))
+                let rule = match number {
+                    0 => String::new(),
+                    4 => format!(" && PathPrefix(`{directory}/`)"),
+                    _ => format!(" && {}", self.fill(&rules).replace('@', directory)),
                 };
                 http["middlewares"][&name] = match self.rng.u8(..5) {
                     // Behind `ClientIP`, a list may refuse nobody, and no request could then show that it is a guard.
