@@ -231,17 +231,15 @@ fn a_prefix_with_a_final_slash_does_not_shadow_the_guard_of_the_path_without_tha
         "r.guard.middlewares=lan",
         "m.lan.ipallowlist.sourcerange=::1",
     ];
-    for (path, expected) in [
-        ("Path(`/api`)", "https://a.example/api/;guard match={exact:/api} priority=50 allow_clients=[::1]"),
-        ("PathPrefix(`/api`)", "https://a.example/api/ allow_clients=[::1]"),
-        (
-            "PathPrefix(`/api`) && Method(`PUT`)",
-            "https://a.example/api/;guard match={methods:[PUT]} priority=50 allow_clients=[::1]",
-        ),
+    for (path, condition) in [
+        ("Path(`/api`)", "{exact:/api}"),
+        ("PathPrefix(`/api`)", "{exact:/api}"),
+        ("PathPrefix(`/api`) && Method(`PUT`)", "{all:[{methods:[PUT]},{exact:/api}]}"),
     ] {
         let rule = format!("r.guard.rule=Host(`a.example`) && {path}");
         let (routes, problems) = site(&[&common[..], &[&rule]].concat());
-        assert!(routes.iter().any(|route| route == expected), "{path}: {routes:?}");
+        let guard = format!("https://a.example/api/;guard match={condition} priority=50 allow_clients=[::1]");
+        assert!(routes.contains(&guard), "{path}: {routes:?}");
         assert!(routes.concat().contains("/api/;open match={not:[{exact:/api}]}"), "{path}: {routes:?}");
         assert_eq!(problems, [""; 0], "{path}");
     }

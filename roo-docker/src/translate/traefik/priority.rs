@@ -37,12 +37,14 @@ pub(super) fn resolve<'r, 'a>(
                 && other.term == candidate.term;
             !std::ptr::eq(other.router, candidate.router) && other.term.contains(&candidate.term) && !is_conflict
         };
-        // If `PathPrefix(/api/)` leaves `/api` to other routers, it does not shadow `Path(/api)`.
-        let takes_all = |(other, left): &(&Candidate<'_, '_>, &Option<&String>)| {
-            let leaves_a_path = left.is_some() && candidate.term.may_match_bare_path_of(&other.term);
-            is_better(other) && other.term.conditions.is_empty() && !leaves_a_path
-        };
-        if let Some((winner, _)) = candidates[..place].iter().zip(&left_paths).find(takes_all) {
+        // The better routers without conditions, each with the path that it leaves to this candidate. For example,
+        // `PathPrefix(/api/)` may leave `/api` to `PathPrefix(/api)`.
+        let earlier = candidates[..place].iter().zip(&left_paths);
+        let covering: Vec<_> = earlier
+            .filter(|(other, _)| is_better(other) && other.term.conditions.is_empty())
+            .map(|(other, left)| (other, left.filter(|_| candidate.term.may_match_bare_path_of(&other.term))))
+            .collect();
+        if let Some((winner, _)) = covering.iter().find(|(_, left)| left.is_none()) {
             on_shadowed(candidate, winner);
             continue;
         }
@@ -58,6 +60,9 @@ pub(super) fn resolve<'r, 'a>(
         excluded.extend(left_paths[place].map(|bare| json!({ "exact": bare })));
 
         let mut term = candidate.term.clone();
+        // Without this condition, the candidate's guard would also cover the upstream's paths below `/api/`.
+        let only_path = covering.iter().find_map(|(_, left)| *left).map(|path| json!({ "exact": path }));
+        term.conditions.extend(only_path.filter(|exact| !candidate.term.conditions.contains(exact)));
         term.conditions.extend((!excluded.is_empty()).then(|| json!({ "not": excluded })));
         winners.push(Candidate { term, ..*candidate });
     }
