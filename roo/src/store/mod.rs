@@ -9,6 +9,7 @@ pub(crate) mod mirror;
 pub(crate) mod renewals;
 pub(crate) mod revocations;
 pub(crate) mod rotation;
+pub(crate) mod served_challenges;
 pub(crate) mod singleton;
 #[cfg(test)]
 pub(crate) mod testing;

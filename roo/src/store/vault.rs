@@ -11,6 +11,7 @@ use roo_kv::{
 };
 
 use super::lock::{Fenced, Lock, Locks};
+use super::served_challenges::wait_until_served;
 use super::{as_seen, envelope, keys, scan_all};
 use crate::store::clock;
 
@@ -183,6 +184,7 @@ impl Vault {
         if missing > 0 {
             tracing::warn!(missing, "not every node has the challenge response yet");
         }
+        wait_until_served(&self.store, revision).await;
         Ok(())
     }
 

@@ -6,19 +6,22 @@ use roo_proxy::{Control, HostName, Replies, Reply, TemporaryCertificate, TlsAnsw
 use crate::process::essential;
 use crate::store::keys;
 use crate::store::mirror::Mirror;
+use crate::store::served_challenges::ServedChallenges;
 
 /// Keeps the proxy's answers as the store has them. Ends when the store does.
 pub(super) fn publish(store: &Store, control: Control) {
-    http(store, control.clone());
+    let served = ServedChallenges::start(store);
+    http(&served, control.clone());
     temporary(store, control.clone());
-    tls(store, control);
+    tls(&served, control);
 }
 
-fn http(store: &Store, control: Control) {
-    Mirror::new(store, keys::ANSWER_PREFIX, |token, _, entry| {
-        Some((format!("/.well-known/acme-challenge/{token}"), Reply::text(entry.value)))
-    })
-    .spawn(move |replies| control.set_replies(Replies::new(replies.values().cloned())));
+fn http(served: &ServedChallenges, control: Control) {
+    served.follow(
+        keys::ANSWER_PREFIX,
+        |token, entry| Some((format!("/.well-known/acme-challenge/{token}"), Reply::text(entry.value))),
+        move |replies| control.set_replies(Replies::new(replies)),
+    );
 }
 
 /// Tells the proxy which names may need the temporary certificate for a challenge that is redirected to HTTPS.
@@ -35,11 +38,12 @@ fn temporary(store: &Store, control: Control) {
     });
 }
 
-fn tls(store: &Store, control: Control) {
-    Mirror::new(store, keys::TLS_ANSWER_PREFIX, |name, _, entry| {
-        Some((HostName::parse(name).ok()?, shown(name, &entry.value)?))
-    })
-    .spawn(move |answers| control.set_tls_answers(TlsAnswers::new(answers.values().cloned())));
+fn tls(served: &ServedChallenges, control: Control) {
+    served.follow(
+        keys::TLS_ANSWER_PREFIX,
+        |name, entry| Some((HostName::parse(name).ok()?, shown(name, &entry.value)?)),
+        move |answers| control.set_tls_answers(TlsAnswers::new(answers)),
+    );
 }
 
 /// What this node shows for a key authorization, made here: nothing secret is in the store.
