@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::budget::OBJECT;
 use super::router::Router;
@@ -30,18 +30,14 @@ pub(super) fn resolve<'r, 'a>(
 
     let mut winners = Vec::new();
     for (place, candidate) in candidates.iter().enumerate() {
-        let is_better = |other: &&Candidate<'_, '_>| {
-            // Between equals of two services, Roo's own rules for conflicts decide.
-            let is_conflict = other.router.priority == candidate.router.priority
-                && other.router.service != candidate.router.service
-                && other.term == candidate.term;
-            !std::ptr::eq(other.router, candidate.router) && other.term.contains(&candidate.term) && !is_conflict
-        };
+        let earlier = candidates[..place].iter().zip(&left_paths);
+        let better: Vec<_> = earlier.filter(|(other, _)| competes_with(other, candidate)).collect();
+
         // The better routers without conditions, each with the path that it leaves to this candidate. For example,
         // `PathPrefix(/api/)` may leave `/api` to `PathPrefix(/api)`.
-        let earlier = candidates[..place].iter().zip(&left_paths);
-        let covering: Vec<_> = earlier
-            .filter(|(other, _)| is_better(other) && other.term.conditions.is_empty())
+        let covering: Vec<_> = better
+            .iter()
+            .filter(|(other, _)| other.term.conditions.is_empty())
             .map(|(other, left)| (other, left.filter(|_| candidate.term.may_match_bare_path_of(&other.term))))
             .collect();
         if let Some((winner, _)) = covering.iter().find(|(_, left)| left.is_none()) {
@@ -49,14 +45,7 @@ pub(super) fn resolve<'r, 'a>(
             continue;
         }
 
-        // At the same prefix `roo.priority` orders the rules, unless it is equal.
-        let is_passed_over = |other: &&Candidate<'_, '_>| {
-            other.term.prefix != candidate.term.prefix || other.router.priority == candidate.router.priority
-        };
-        // The service that wrote the conditions pays for their copies.
-        let is_paid = |other: &&Candidate<'_, '_>| other.router.budget.spend(OBJECT + other.term.cost()).is_some();
-        let excluded = candidates[..place].iter().filter(is_better).filter(is_passed_over).filter(is_paid);
-        let mut excluded: Vec<_> = excluded.filter_map(|other| other.term.to_match()).collect();
+        let mut excluded = exclusions(candidate, better.iter().map(|(other, _)| *other));
         excluded.extend(left_paths[place].map(|bare| json!({ "exact": bare })));
 
         let mut term = candidate.term.clone();
@@ -67,6 +56,26 @@ pub(super) fn resolve<'r, 'a>(
         winners.push(Candidate { term, ..*candidate });
     }
     winners
+}
+
+/// Whether `better`, which Traefik tries first, may take requests anywhere below the prefix of `candidate`.
+fn competes_with(better: &Candidate<'_, '_>, candidate: &Candidate<'_, '_>) -> bool {
+    // Between equals of two services, Roo's own rules for conflicts decide.
+    let is_conflict = better.router.priority == candidate.router.priority
+        && better.router.service != candidate.router.service
+        && better.term == candidate.term;
+    !std::ptr::eq(better.router, candidate.router) && better.term.contains(&candidate.term) && !is_conflict
+}
+
+/// The `match` objects of those `better` candidates that Roo would not try before `candidate`.
+fn exclusions<'c>(candidate: &Candidate<'_, '_>, better: impl Iterator<Item = &'c Candidate<'c, 'c>>) -> Vec<Value> {
+    // At the same prefix `roo.priority` orders the rules, unless it is equal.
+    let is_passed_over = |other: &&Candidate<'_, '_>| {
+        other.term.prefix != candidate.term.prefix || other.router.priority == candidate.router.priority
+    };
+    // The service that wrote the conditions pays for their copies.
+    let is_paid = |other: &&Candidate<'_, '_>| other.router.budget.spend(OBJECT + other.term.cost()).is_some();
+    better.filter(is_passed_over).filter(is_paid).filter_map(|other| other.term.to_match()).collect()
 }
 
 /// The path that the first candidate leaves to the others, which have lower priorities. In Roo, `PathPrefix(/api/)` also matches
