@@ -254,6 +254,44 @@ fn a_prefix_with_a_final_slash_does_not_shadow_the_guard_of_the_path_without_tha
 }
 
 #[test]
+fn a_guard_that_excludes_a_prefix_with_a_final_slash_covers_the_path_without_that_slash() {
+    let guard = ["r.web.middlewares=lan", "m.lan.ipallowlist.sourcerange=::1"];
+    for (path, condition) in [
+        ("!PathPrefix(`/api/`)", "{not:[{regex:^/api/}]}"),
+        ("!(PathPrefix(`/api/`) || PathPrefix(`/v1.0/`))", r"{not:[{regex:^/api/},{regex:^/v1\\.0/}]}"),
+        ("!(PathPrefix(`/api/`) && Method(`GET`))", "{not:[{all:[{regex:^/api/},{methods:[GET]}]}]}"),
+    ] {
+        let rule = format!("r.web.rule=Host(`a.example`) && {path}");
+        let (routes, problems) = site(&[&guard[..], &[&rule, "r.web.priority=9"]].concat());
+        assert_eq!(routes, [format!("https://a.example/;web match={condition} priority=9 allow_clients=[::1]")]);
+        assert_eq!(problems, [""; 0], "{path}");
+    }
+
+    // Without a guard, `/api` stays with the router for `PathPrefix(/api/)`.
+    let (routes, _) = site(&["r.web.rule=Host(`a.example`) && !PathPrefix(`/api/`)", "r.web.priority=9"]);
+    assert_eq!(routes, ["https://a.example/;web match={not:[{prefix:/api/}]} priority=9"]);
+}
+
+#[test]
+fn a_combined_rule_takes_the_path_without_a_final_slash_from_a_guard_only_as_in_traefik() {
+    let common = ["r.web.middlewares=lan", "m.lan.ipallowlist.sourcerange=::1", "r.api.tls=true", "r.api.priority=99"];
+    for (path, expected) in [
+        ("PathPrefix(`/api/`) && PathPrefix(`/api`)", ";api match={not:[{exact:/api}]} priority=99"),
+        (
+            "PathPrefix(`/api/`) || Path(`/api`) && Method(`PUT`)",
+            ";api match={any:[{regex:^/api/},{all:[{exact:/api},{methods:[PUT]}]}]} priority=99",
+        ),
+        ("PathPrefix(`/api/`) || Path(`/api`)", ""),
+        ("PathPrefix(`/api/`) || PathPrefix(`/api`)", ""),
+    ] {
+        let rule = format!("r.api.rule=Host(`a.example`) && ({path})");
+        let (routes, problems) = site(&[&common[..], &[&rule]].concat());
+        assert!(routes.contains(&format!("https://a.example/api/{expected}")), "{path}: {routes:?}");
+        assert_eq!(problems, [""; 0], "{path}");
+    }
+}
+
+#[test]
 fn a_router_that_loses_only_the_path_without_a_final_slash_is_told_the_cause_and_the_fix() {
     let lines = [
         "r.api.rule=Host(`a.example`) && PathPrefix(`/api/`)",

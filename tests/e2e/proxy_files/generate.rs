@@ -286,10 +286,12 @@ impl Generator {
                     "PathPrefix(`@`) && ClientIP(`NETWORK`)",
                 ];
                 let rule = match number {
-                    0 => String::new(),
+                    0 => self.sometimes(25, &[" && !PathPrefix(`@/`)"]).replace('@', directories[0]),
                     4 => format!(" && PathPrefix(`{directory}/`)"),
                     _ => format!(" && {}", self.fill(&rules).replace('@', directory)),
                 };
+                // By default, the longer rule `!PathPrefix(/api/)` has a higher priority than `PathPrefix(/api/)`.
+                let priority = if rule.contains('!') { 1000 } else { 10 * directory.len() + number + 1 };
                 http["middlewares"][&name] = match self.rng.u8(..5) {
                     // Behind `ClientIP`, a list may refuse nobody, and no request could then show that it is a guard.
                     0 if !rule.contains("ClientIP") => {
@@ -306,7 +308,7 @@ impl Generator {
                     "entryPoints": [if is_extra { "extra" } else { "main" }],
                     "middlewares": [name],
                     "service": name,
-                    "priority": 10 * directory.len() + number + 1,
+                    "priority": priority,
                 });
             }
         }

@@ -35,6 +35,23 @@ impl Term {
         other.bare.is_some() && self.bare.is_none() && self.prefix == other.prefix
     }
 
+    /// The term as one `match` object that does not match the [bare path](Term::bare); `None` if every request matches.
+    fn to_match_without_bare_path(&self) -> Option<Value> {
+        self.bare.as_ref().map_or_else(|| self.to_match(), |_| all(self.conditions_without_bare_path()))
+    }
+
+    /// The conditions, and one more that leaves out the [bare path](Term::bare).
+    fn conditions_without_bare_path(&self) -> Vec<Value> {
+        // With `not` and `exact`, a guard for `/api` would also claim `/api/` as another spelling of its path.
+        let below = self.bare.as_ref().map(|_| json!({ "regex": format!("^{}", regex::escape(&self.prefix)) }));
+        below.into_iter().chain(self.conditions.iter().cloned()).collect()
+    }
+
+    /// Whether Traefik gives this term every request for `path`, which is its prefix without the final slash.
+    fn always_matches(&self, path: &str) -> bool {
+        self.bare.is_none() && self.conditions.iter().all(|condition| *condition == json!({ "exact": path }))
+    }
+
     /// The cost of copying it.
     pub(super) fn cost(&self) -> usize {
         self.prefix.len() + budget::cost(&self.conditions)
@@ -43,7 +60,10 @@ impl Term {
     fn and(&self, other: &Self, budget: &Budget) -> Option<Self> {
         let longer = [(self, other), (other, self)].into_iter().find(|(outer, inner)| outer.contains(inner))?.1;
         budget.spend(size_of::<Self>() + self.cost() + other.cost())?;
-        Some(Self { conditions: [&self.conditions[..], &other.conditions].concat(), ..longer.clone() })
+        let bare =
+            [self, other].into_iter().filter(|term| term.prefix == longer.prefix).find_map(|term| term.bare.clone());
+        let conditions = [&self.conditions[..], &other.conditions].concat();
+        Some(Self { prefix: longer.prefix.clone(), conditions, bare })
     }
 
     /// The term as one `match` object; `None` if every request matches.
@@ -95,7 +115,12 @@ pub(super) fn of(rule: &Rule, host: &str, prefixes: Prefixes, budget: &Budget) -
         })?,
         // An excluded prefix is excluded by text, so that the router never gets more than in Traefik.
         Rule::Not(rule) => {
-            match of(rule, host, Prefixes::ByText, budget)?.iter().map(Term::to_match).collect::<Option<Vec<_>>>() {
+            // A router with a login and `!PathPrefix(/api/)` must ask for that login at `/api`.
+            let to_match = match prefixes {
+                Prefixes::ByText => Term::to_match_without_bare_path,
+                Prefixes::BySegment => Term::to_match,
+            };
+            match of(rule, host, Prefixes::ByText, budget)?.iter().map(to_match).collect::<Option<Vec<_>>>() {
                 None => when(false),
                 Some(excluded) if excluded.is_empty() => when(true),
                 Some(excluded) => vec![Term::at(None, vec![json!({ "not": excluded })])],
@@ -131,15 +156,27 @@ fn is_child(host: &str, parent: &str) -> bool {
 /// Combines the terms that have the same prefix into one.
 pub(super) fn by_prefix(mut terms: Vec<Term>) -> Vec<Term> {
     terms.sort_by(|a, b| a.prefix.cmp(&b.prefix));
-    let combine = |same: &[Term]| {
-        let alternatives: Option<Vec<Value>> = same.iter().map(|term| all(term.conditions.clone())).collect();
-        let conditions = match (same, alternatives) {
-            ([only], _) => only.conditions.clone(),
-            (_, None) => Vec::new(),
-            (_, Some(any)) => vec![json!({ "any": any })],
-        };
-        let bare = same[0].bare.clone().filter(|_| same.iter().all(|term| term.bare.is_some()));
-        Term { prefix: same[0].prefix.clone(), conditions, bare }
-    };
     terms.chunk_by(|a, b| a.prefix == b.prefix).map(combine).collect()
+}
+
+/// One term that matches if any of `same` does. All of these terms have one prefix.
+fn combine(same: &[Term]) -> Term {
+    let prefix = same[0].prefix.clone();
+    if let [only] = same {
+        return only.clone();
+    }
+
+    // For `PathPrefix(/api/) || Path(/api) && Method(PUT)`, the combined term has no bare path that it could leave to a guard.
+    // Its conditions must then say which requests for `/api` it takes.
+    let bare = same[0].bare.clone().filter(|_| same.iter().all(|term| term.bare.is_some()));
+    let is_partly_matched =
+        bare.is_none() && !same.iter().any(|term| term.always_matches(prefix.trim_end_matches('/')));
+    let conditions_of = |term: &Term| match is_partly_matched {
+        true => term.conditions_without_bare_path(),
+        false => term.conditions.clone(),
+    };
+
+    let alternatives: Option<Vec<Value>> = same.iter().map(conditions_of).map(all).collect();
+    let conditions = alternatives.map(|any| json!({ "any": any })).into_iter().collect();
+    Term { prefix, conditions, bare }
 }
