@@ -267,6 +267,19 @@ fn a_guard_that_excludes_a_prefix_with_a_final_slash_covers_the_path_without_tha
         assert_eq!(problems, [""; 0], "{path}");
     }
 
+    // With `regex`, a second guard would claim `/api` as a spelling of `/api/`, and Roo would redirect that path.
+    let both = [
+        "r.web.rule=Host(`a.example`) && !PathPrefix(`/api/`)",
+        "r.api.rule=Host(`a.example`) && PathPrefix(`/api/`)",
+        "r.api.tls=true",
+        "r.api.middlewares=lan",
+    ];
+    let (routes, _) = site(&[&guard[..], &both].concat());
+    assert!(
+        routes.concat().contains("/api/;api match={not:[{not:[{not:[{exact:/api}],prefix:/api/}]}]}"),
+        "{routes:?}"
+    );
+
     // Without a guard, `/api` stays with the router for `PathPrefix(/api/)`.
     let (routes, _) = site(&["r.web.rule=Host(`a.example`) && !PathPrefix(`/api/`)", "r.web.priority=9"]);
     assert_eq!(routes, ["https://a.example/;web match={not:[{prefix:/api/}]} priority=9"]);
@@ -279,7 +292,7 @@ fn a_combined_rule_takes_the_path_without_a_final_slash_from_a_guard_only_as_in_
         ("PathPrefix(`/api/`) && PathPrefix(`/api`)", ";api match={not:[{exact:/api}]} priority=99"),
         (
             "PathPrefix(`/api/`) || Path(`/api`) && Method(`PUT`)",
-            ";api match={any:[{regex:^/api/},{all:[{exact:/api},{methods:[PUT]}]}]} priority=99",
+            ";api match={not:[{exact:/api,not:[{all:[{exact:/api},{methods:[PUT]}]}]}]} priority=99",
         ),
         ("PathPrefix(`/api/`) || Path(`/api`)", ""),
         ("PathPrefix(`/api/`) || PathPrefix(`/api`)", ""),
@@ -288,6 +301,10 @@ fn a_combined_rule_takes_the_path_without_a_final_slash_from_a_guard_only_as_in_
         let (routes, problems) = site(&[&common[..], &[&rule]].concat());
         assert!(routes.contains(&format!("https://a.example/api/{expected}")), "{path}: {routes:?}");
         assert_eq!(problems, [""; 0], "{path}");
+
+        // Without a guard, the router keeps every request for `/api`.
+        let (routes, _) = site(&[&rule, "r.api.tls=true"]);
+        assert!(routes.contains(&"https://a.example/api/".to_owned()), "{path}: {routes:?}");
     }
 }
 

@@ -250,7 +250,8 @@ fn add_route(routes: &mut Vec<DraftRoute>, winner: &Candidate<'_, '_>, listener:
         true => Fields::from([("closed".to_owned(), format!("{} has too many alternatives", router.label))]),
         false => effects.to_fields(&term.prefix),
     };
-    if let Some(condition) = terms::all(term.conditions.clone()) {
+    if let Some(mut condition) = terms::all(term.conditions.clone()) {
+        terms::exclude_by_regex(&mut condition, false);
         fields.insert("match".to_owned(), condition.to_string());
         fields.insert("priority".to_owned(), router.priority.to_string());
     }

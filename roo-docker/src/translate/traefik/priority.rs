@@ -46,7 +46,7 @@ pub(super) fn resolve<'r, 'a>(
         }
 
         let mut excluded = exclusions(candidate, better.iter().map(|(other, _)| *other));
-        excluded.extend(left_paths[place].map(|bare| json!({ "exact": bare })));
+        excluded.extend(left_paths[place].and_then(|_| candidate.term.extra_requests()));
 
         let mut term = candidate.term.clone();
         // Without this condition, the candidate's guard would also cover the upstream's paths below `/api/`.

@@ -18,11 +18,18 @@ pub(super) struct Term {
     pub(super) conditions: Vec<Value>,
     /// The path of the prefix without its final slash, if the rule wrote that slash: Roo's prefix matches it, and Traefik's does not.
     pub(super) bare: Option<String>,
+    /// The other alternatives of the rule that may match the bare path, as in `PathPrefix(/api/) || Path(/api) && Method(PUT)`.
+    bare_alternatives: Vec<Value>,
 }
 
 impl Term {
     pub(super) fn at(prefix: Option<&String>, conditions: Vec<Value>) -> Self {
-        Self { prefix: prefix.map_or("/", String::as_str).to_owned(), conditions, bare: None }
+        Self {
+            prefix: prefix.map_or("/", String::as_str).to_owned(),
+            conditions,
+            bare: None,
+            bare_alternatives: Vec::new(),
+        }
     }
 
     /// Whether all of `other`'s paths are below this prefix.
@@ -32,19 +39,23 @@ impl Term {
 
     /// Whether this term may match the [bare path](Term::bare) of `other` in Traefik, as `Path(/api)` does for `PathPrefix(/api/)`.
     pub(super) fn may_match_bare_path_of(&self, other: &Self) -> bool {
-        other.bare.is_some() && self.bare.is_none() && self.prefix == other.prefix
+        let may_match_own = self.bare.is_none() || !self.bare_alternatives.is_empty();
+        other.bare.is_some() && may_match_own && self.prefix == other.prefix
     }
 
-    /// The term as one `match` object that does not match the [bare path](Term::bare); `None` if every request matches.
-    fn to_match_without_bare_path(&self) -> Option<Value> {
-        self.bare.as_ref().map_or_else(|| self.to_match(), |_| all(self.conditions_without_bare_path()))
+    /// A `match` object for the requests for the [bare path](Term::bare) that this term does not get in Traefik.
+    pub(super) fn extra_requests(&self) -> Option<Value> {
+        let mut requests = json!({ "exact": self.bare.as_ref()? });
+        if !self.bare_alternatives.is_empty() {
+            requests["not"] = json!(self.bare_alternatives);
+        }
+        Some(requests)
     }
 
-    /// The conditions, and one more that leaves out the [bare path](Term::bare).
-    fn conditions_without_bare_path(&self) -> Vec<Value> {
-        // With `not` and `exact`, a guard for `/api` would also claim `/api/` as another spelling of its path.
-        let below = self.bare.as_ref().map(|_| json!({ "regex": format!("^{}", regex::escape(&self.prefix)) }));
-        below.into_iter().chain(self.conditions.iter().cloned()).collect()
+    /// The term as one `match` object without the [extra requests](Term::extra_requests); `None` if every request matches.
+    fn to_exact_match(&self) -> Option<Value> {
+        let Some(bare) = &self.bare else { return self.to_match() };
+        all(std::iter::once(below(bare)).chain(self.conditions.iter().cloned()).collect())
     }
 
     /// Whether Traefik gives this term every request for `path`, which is its prefix without the final slash.
@@ -63,7 +74,7 @@ impl Term {
         let bare =
             [self, other].into_iter().filter(|term| term.prefix == longer.prefix).find_map(|term| term.bare.clone());
         let conditions = [&self.conditions[..], &other.conditions].concat();
-        Some(Self { prefix: longer.prefix.clone(), conditions, bare })
+        Some(Self { conditions, bare, ..longer.clone() })
     }
 
     /// The term as one `match` object; `None` if every request matches.
@@ -76,6 +87,30 @@ impl Term {
 /// One `match` object that holds if all of these do.
 pub(super) fn all(mut conditions: Vec<Value>) -> Option<Value> {
     if conditions.len() > 1 { Some(json!({ "all": conditions })) } else { conditions.pop() }
+}
+
+/// A `match` object for the paths below `path`, without `path` itself.
+fn below(path: &str) -> Value {
+    json!({ "prefix": format!("{path}/"), "not": [{ "exact": path }] })
+}
+
+/// Replaces each object of [`below`] that `condition` excludes by a regular expression with the same paths.
+///
+/// The proxy also applies a guard to the path with and without a final slash, unless the guard's rule excludes that spelling. A
+/// guard for `/api` must not claim `/api/`, so it needs `not` with the expression. A guard for `/api/` must not claim `/api`, so it
+/// needs `not` with `exact`.
+pub(super) fn exclude_by_regex(condition: &mut Value, is_excluded: bool) {
+    let path = condition["prefix"].as_str().and_then(|prefix| prefix.strip_suffix('/'));
+    if let Some(path) = path.filter(|path| is_excluded && *condition == below(path)) {
+        *condition = json!({ "regex": format!("^{}/", regex::escape(path)) });
+        return;
+    }
+
+    for (operator, is_excluded) in [("all", is_excluded), ("any", is_excluded), ("not", !is_excluded)] {
+        for inner in condition.get_mut(operator).and_then(Value::as_array_mut).into_iter().flatten() {
+            exclude_by_regex(inner, is_excluded);
+        }
+    }
 }
 
 /// How `PathPrefix(/admin)` treats `/admin.php`.
@@ -117,7 +152,7 @@ pub(super) fn of(rule: &Rule, host: &str, prefixes: Prefixes, budget: &Budget) -
         Rule::Not(rule) => {
             // A router with a login and `!PathPrefix(/api/)` must ask for that login at `/api`.
             let to_match = match prefixes {
-                Prefixes::ByText => Term::to_match_without_bare_path,
+                Prefixes::ByText => Term::to_exact_match,
                 Prefixes::BySegment => Term::to_match,
             };
             match of(rule, host, Prefixes::ByText, budget)?.iter().map(to_match).collect::<Option<Vec<_>>>() {
@@ -161,22 +196,17 @@ pub(super) fn by_prefix(mut terms: Vec<Term>) -> Vec<Term> {
 
 /// One term that matches if any of `same` does. All of these terms have one prefix.
 fn combine(same: &[Term]) -> Term {
-    let prefix = same[0].prefix.clone();
     if let [only] = same {
         return only.clone();
     }
-
-    // For `PathPrefix(/api/) || Path(/api) && Method(PUT)`, the combined term has no bare path that it could leave to a guard.
-    // Its conditions must then say which requests for `/api` it takes.
-    let bare = same[0].bare.clone().filter(|_| same.iter().all(|term| term.bare.is_some()));
-    let is_partly_matched =
-        bare.is_none() && !same.iter().any(|term| term.always_matches(prefix.trim_end_matches('/')));
-    let conditions_of = |term: &Term| match is_partly_matched {
-        true => term.conditions_without_bare_path(),
-        false => term.conditions.clone(),
-    };
-
-    let alternatives: Option<Vec<Value>> = same.iter().map(conditions_of).map(all).collect();
+    let alternatives: Option<Vec<Value>> = same.iter().map(|term| all(term.conditions.clone())).collect();
     let conditions = alternatives.map(|any| json!({ "any": any })).into_iter().collect();
-    Term { prefix, conditions, bare }
+    let combined = Term::at(Some(&same[0].prefix), conditions);
+
+    // `PathPrefix(/api/) || Path(/api)` has no bare path, because Traefik gives it every request for `/api`.
+    let bare = same.iter().find_map(|term| term.bare.clone());
+    let Some(bare) = bare.filter(|bare| !same.iter().any(|term| term.always_matches(bare))) else { return combined };
+    let without_slash = same.iter().filter(|term| term.bare.is_none());
+    let bare_alternatives = without_slash.filter_map(|term| all(term.conditions.clone())).collect();
+    Term { bare: Some(bare), bare_alternatives, ..combined }
 }
