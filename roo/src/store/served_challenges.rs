@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roo_kv::{Entry, Revision, Store};
+use futures_util::future::join_all;
+use roo_kv::{CallError, Entry, NodeId, Revision, Store};
 use tokio::sync::watch;
 
 use super::mirror::Mirror;
@@ -15,7 +16,7 @@ use super::mirror::Mirror;
 /// The request is the revision that wrote a challenge response. A node responds as soon as its proxy has that response.
 const TOPIC: &str = "challenge-served/1";
 
-/// The longest that a node which is down or has stalled may delay a challenge.
+/// How long the issuer waits for a node's proxy, after it has waited for that node's store.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The challenge responses that this node's proxy has.
@@ -64,15 +65,17 @@ impl ServedChallenges {
     }
 }
 
-/// Waits until every node's proxy has the challenge response that `revision` wrote.
+/// Waits until every reachable node's proxy has the challenge response that `revision` wrote. Returns the reachable nodes that did
+/// not confirm the response, each with the error.
 ///
-/// A failed call does not stop the order. The node may be down, or may run a release that does not know the topic.
-pub(super) async fn wait_until_served(store: &Store, revision: Revision) {
-    for (node, result) in store.call_all(TOPIC, revision.0.to_string().into(), CONFIRMATION_TIMEOUT).await {
-        if let Err(error) = result {
-            tracing::debug!(%node, %error, "a node did not confirm that it serves the challenge response");
-        }
-    }
+/// An unreachable node is not called, because a frozen machine would delay every challenge by the whole timeout.
+pub(super) async fn wait_until_served(store: &Store, revision: Revision) -> Vec<(NodeId, CallError)> {
+    let reachable = store.status().members.into_iter().filter(|member| member.reachable);
+    let calls = reachable.map(|member| async move {
+        let result = store.call(member.id, TOPIC, revision.0.to_string().into(), CONFIRMATION_TIMEOUT).await;
+        result.err().map(|error| (member.id, error))
+    });
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]
@@ -82,7 +85,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use roo_acme::{Answer, Vault as _};
-    use roo_kv::Secret;
+    use roo_kv::{Peers, Secret};
 
     use super::*;
     use crate::store::vault::Vault;
@@ -121,5 +124,28 @@ mod tests {
             assert!(in_proxy.lock().unwrap().contains(&Bytes::from(text)), "{text} is not served yet");
         }
         store.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn the_issuer_does_not_call_an_unreachable_node() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let secret = || Secret::from_text("the secret of this test").unwrap();
+        let issuer = testing::start(dirs[0].path(), secret()).await;
+        let address = issuer.status().members[0].address.clone();
+        let other = testing::start_with(dirs[1].path(), secret(), Peers::List(vec![address])).await;
+        let mut status = issuer.status_changes();
+        let count_reachable = |status: &roo_kv::Status| status.members.iter().filter(|member| member.reachable).count();
+        status.wait_for(|status| count_reachable(status) == 2).await.unwrap();
+
+        // Only the issuer knows the topic, as in a cluster with a node of an earlier release.
+        issuer.serve_calls(TOPIC, |_, _| async { Ok::<_, String>(Bytes::new()) });
+        assert_eq!(wait_until_served(&issuer, Revision(1)).await.len(), 1);
+
+        other.shutdown().await;
+        status.wait_for(|status| count_reachable(status) == 1).await.unwrap();
+        assert_eq!(issuer.status().members.len(), 2);
+        let unconfirmed = wait_until_served(&issuer, Revision(1)).await;
+        assert!(unconfirmed.is_empty(), "{unconfirmed:?}");
+        issuer.shutdown().await;
     }
 }

@@ -184,7 +184,10 @@ impl Vault {
         if missing > 0 {
             tracing::warn!(missing, "not every node has the challenge response yet");
         }
-        wait_until_served(&self.store, revision).await;
+        // A failed call does not stop the order. The node may be down, or may run a release that does not know the topic.
+        for (node, error) in wait_until_served(&self.store, revision).await {
+            tracing::debug!(%node, %error, "a node did not confirm that it serves the challenge response");
+        }
         Ok(())
     }
 
