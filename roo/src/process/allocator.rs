@@ -1,5 +1,7 @@
 //! The configuration of jemalloc.
 
+use std::sync::{Mutex, PoisonError};
+
 use tikv_jemalloc_ctl::{Access, AsName, arenas};
 
 /// jemalloc reads its options from this symbol before `main`; the `MALLOC_CONF` variable overrides them.
@@ -19,24 +21,77 @@ static MALLOC_CONF: &[u8; 147] = b"prof:true,prof_active:false,prof_accum:true,l
 /// The decay time of arenas that are created later.
 const DEFAULT_DECAY: &str = "arenas.dirty_decay_ms\0";
 
+/// How many [`NoDecay`] values exist, and the decay time to restore after the last of them.
+struct Holders {
+    count: usize,
+    decay_ms: Option<isize>,
+}
+
+static HOLDERS: Mutex<Holders> = Mutex::new(Holders { count: 0, decay_ms: None });
+
+/// While a value of this type exists, freed pages go back to the kernel at once. That costs a system call for each large buffer.
+struct NoDecay;
+
+impl NoDecay {
+    fn new() -> Self {
+        let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+        if holders.count == 0 {
+            holders.decay_ms = Access::<isize>::read(DEFAULT_DECAY.name()).ok();
+            if holders.decay_ms.is_some() {
+                set_decay(0);
+            }
+        }
+        holders.count += 1;
+        Self
+    }
+}
+
+impl Drop for NoDecay {
+    fn drop(&mut self) {
+        let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+        holders.count -= 1;
+        if let (0, Some(decay_ms)) = (holders.count, holders.decay_ms) {
+            set_decay(decay_ms);
+        }
+    }
+}
+
+/// Returns freed pages to the kernel at once while waiting transfers hold over a quarter of the memory.
+///
+/// Freed pages count towards a container's limit, but not towards the memory budget. With a full budget in 128 MB, the pages
+/// that were freed in the last 5 s take about a tenth of the container.
+pub(crate) struct MemoryPressure {
+    threshold_bytes: usize,
+    no_decay: Option<NoDecay>,
+}
+
+impl MemoryPressure {
+    /// `memory_bytes` is the most that the process may use.
+    pub(crate) fn new(memory_bytes: usize) -> Self {
+        Self { threshold_bytes: memory_bytes / 4, no_decay: None }
+    }
+
+    pub(crate) fn update(&mut self, stalled_bytes: usize) {
+        if stalled_bytes > self.threshold_bytes {
+            self.no_decay.get_or_insert_with(NoDecay::new);
+        } else {
+            self.no_decay = None;
+        }
+    }
+}
+
 /// Runs `work` while freed pages go back to the kernel at once.
 ///
 /// For startup, whose large temporary buffers would otherwise add to the peak, or be reused for zeroed tables that are
-/// never read and so stay resident. Too slow for serving requests.
+/// never read and so stay resident.
 pub(crate) async fn without_decay<T>(work: impl Future<Output = T>) -> T {
-    let Ok(decay_ms) = Access::<isize>::read(DEFAULT_DECAY.name()) else { return work.await };
-    set_decay(0);
-    let output = work.await;
-    set_decay(decay_ms);
-    output
+    let _no_decay = NoDecay::new();
+    work.await
 }
 
 /// Returns the pages that are free now to the kernel.
-pub(crate) async fn purge() {
-    // A concurrent call would read a decay time of zero, and restore that.
-    static LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let _guard = LOCK.lock().await;
-    without_decay(async {}).await;
+pub(crate) fn purge() {
+    drop(NoDecay::new());
 }
 
 fn set_decay(decay_ms: isize) {
@@ -51,11 +106,23 @@ fn set_decay(decay_ms: isize) {
 mod tests {
     use super::*;
 
+    // The decay time belongs to the whole process, so a second test would disturb this test.
     #[tokio::test]
-    async fn the_decay_time_is_zero_during_the_work_and_restored_afterwards() {
+    async fn the_decay_time_is_zero_during_startup_and_under_memory_pressure() {
         let decay_ms =
             || [DEFAULT_DECAY, "arena.0.dirty_decay_ms\0"].map(|name| Access::<isize>::read(name.name()).ok());
         assert_eq!(without_decay(async { decay_ms() }).await, [Some(0); 2]);
+        assert_eq!(decay_ms(), [Some(5000); 2]);
+
+        let mut pressure = MemoryPressure::new(128 << 20);
+        pressure.update(32 << 20);
+        assert_eq!(decay_ms(), [Some(5000); 2]);
+
+        pressure.update(33 << 20);
+        purge();
+        assert_eq!(decay_ms(), [Some(0); 2]);
+
+        pressure.update(0);
         assert_eq!(decay_ms(), [Some(5000); 2]);
     }
 }

@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 
 use roo_kv::Store;
 
+use crate::config::machine;
 use crate::context::Context;
 use crate::context::problems::{Problems, TaskProblem};
 use crate::model::check::Check;
+use crate::process::allocator::MemoryPressure;
 use crate::store::disk_reserve;
 
 /// The reserve grows with the store.
@@ -64,7 +66,9 @@ pub(super) fn start(context: &mut Context<'_>) {
     let problems = context.problems.clone();
     let mut no_space = NO_SPACE;
     let mut no_memory = NO_MEMORY;
+    let mut pressure = MemoryPressure::new(machine::detect().memory);
     let mut update = move || {
+        pressure.update(control.stalled_bytes());
         control.set_buffer_directory(directory.clone(), bytes_max, disk_reserve(store.state_bytes()));
         no_space.update(control.buffer_shortages(), &problems, &store);
         no_memory.update(control.memory_shortages(), &problems, &store);

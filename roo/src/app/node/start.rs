@@ -319,7 +319,7 @@ async fn open_proxy(
         opening.wait().await;
         scaled.load().await;
         // Loading has decrypted and parsed everything into temporary copies.
-        allocator::purge().await;
+        allocator::purge();
     }));
 
     let Some(waiting) = waiting else { return Ok(()) };

@@ -76,7 +76,7 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
 
         if received_bytes >= PURGE_BYTES {
             received_bytes = 0;
-            allocator::purge().await;
+            allocator::purge();
         }
     }
 }
