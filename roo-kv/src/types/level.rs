@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::types::id::{ClusterId, NodeId};
 
 /// The highest feature level that this release understands. It is also the newest format of data directories and backups.
-pub const FEATURE_LEVEL: u8 = 8;
+pub const FEATURE_LEVEL: u8 = 9;
 
 /// The level of releases that announce none, and of a cluster whose level has never risen.
 pub(crate) const FIRST_LEVEL: u8 = 1;
