@@ -2,7 +2,7 @@
 #
 #   docker network create -d overlay --attachable forenet     # once
 #   docker node update --label-add load_balancer=true NODE    # for each node that runs Roo
-#   ROO_API_LOCKED=true docker stack deploy -c roo-docker-compose.yml roo
+#   docker stack deploy -c roo-docker-compose.yml roo
 #
 # All ROO_* variables are optional and are taken from the deploying shell. An empty value means the default.
 version: "3.7"

@@ -36,7 +36,7 @@ services:
         required: false
     environment:
       ROO_SWARM: "${ROO_SWARM:-true}" # create routes from Docker labels
-      ROO_API_LOCKED: "${ROO_API_LOCKED:-true}" # containers on forenet need a token
+      ROO_API_LOCKED: "${ROO_API_LOCKED:-}" # false lets containers on forenet use the API without a token
       ROO_RAFT: "${ROO_RAFT:-127.0.0.1:6300}" # there are no other nodes
       ROO_ACME_EMAIL: "${ROO_ACME_EMAIL:-}" # contact address for the Let's Encrypt account
       ROO_ACME_STAGING: "${ROO_ACME_STAGING:-}" # true uses Let's Encrypt's staging CA, for testing

@@ -35,8 +35,7 @@ docker tag "$image" "$repository:$version"
 docker save "$repository:$version" "$image" | "${gzip[@]}" >"$files/$name.image.tar.gz"
 
 for file in roo-docker-compose.yml misc/compose.yaml; do
-  sed -e "s|{ROO_IMAGE:-roo:latest}|{ROO_IMAGE:-$repository:$version}|" \
-    -e "s|^ *ROO_API_LOCKED:\$|& \"\${ROO_API_LOCKED:-true}\"|" "$here/$file" >"$files/${file##*/}"
+  sed -e "s|{ROO_IMAGE:-roo:latest}|{ROO_IMAGE:-$repository:$version}|" "$here/$file" >"$files/${file##*/}"
 done
 
 "$here/misc/release/copy-manual.sh" "$work/$name"

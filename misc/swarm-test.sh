@@ -235,7 +235,9 @@ step "the route by hand answers over TLS by name" eventually answers manual.loca
 # --- Profiles inside the image, under load ---------------------------------------------------------------------------
 
 # profile NAME QUERY: fetches one while requests are answered.
-profile() { in_task curl -sS --fail --max-time 30 -o "$work/$1" "http://127.0.0.1:6299/debug/pprof/$1$2"; }
+profile() {
+  in_task curl -sS --fail --max-time 30 -H "Authorization: Bearer $(roo token)" -o "$work/$1" "http://127.0.0.1:6299/debug/pprof/$1$2"
+}
 names_roo() { zcat -f "$work/$1" | holds 'roo_proxy'; }
 go_reads() { go tool pprof -top "$work/$1" 2>&1 | holds 'flat%'; }
 same_container() { [ "$(container roo_roo)" = "$before" ]; }

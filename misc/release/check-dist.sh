@@ -25,9 +25,10 @@ logged_address() {
   grep "\"listener\":\"$1\"" "$work/log" | grep -om 1 '127.0.0.1:[0-9]*'
 }
 
+# binary_serves NAME PATH
 binary_serves() {
   local api
-  api=$(logged_address api) && serves "$(logged_address https)" env "ROO_ADDR=$api" "$1"
+  api=$(logged_address api) && serves "$(logged_address https)" env "ROO_ADDR=$api" "ROO_DATA_DIR=$work/$1-data" "$2"
 }
 
 image_serves() {
@@ -54,7 +55,7 @@ check_binary() {
   : >"$work/log"
   "$2" run --acme-directory internal --data-dir "$work/$1-data" --{http,https,api,raft}=127.0.0.1:0 >>"$work/log" 2>&1 &
   process=$!
-  check "$1" binary_serves "$2"
+  check "$1" binary_serves "$@"
 }
 
 archive=$(echo roo-*.image.tar.gz)

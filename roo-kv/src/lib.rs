@@ -83,7 +83,6 @@ mod sim;
 
 pub use cluster::attest::{Kin, KinNetwork, KinTask, Orchestrator};
 pub use cluster::membership::Scheduler;
-pub use cluster::superseded::yields_at_next_start;
 pub use node::backup::{BackupHeader, Existing, RestoreOptions, RestoreOutcome, RestorePolicy};
 pub use node::disk_usage::{Footprint, SnapshotFootprint};
 pub use peer::identity::belongs_to_cluster;

@@ -15,7 +15,6 @@ const NAMES_AND_NOTICES: &str = r#"set -x
     ls "roo_${VERSION}_$architecture.deb" "roo-$VERSION-linux-$architecture"{,.image}.tar.gz
     for file in compose.yaml roo-docker-compose.yml; do
       grep -F "image: \"\${ROO_IMAGE:-$IMAGE}\"" $file
-      grep -F 'ROO_API_LOCKED: "${ROO_API_LOCKED:-true}"' $file
     done
     grep -x ROO_RAFT_NEEDS_PEERS=true roo-*/roo.default
 

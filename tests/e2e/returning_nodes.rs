@@ -20,14 +20,6 @@ async fn with_user_data(start: &Start) -> Result<Node> {
     Ok(node)
 }
 
-async fn becomes_locked(node: &Node) -> Result<()> {
-    until("the API is locked", async || {
-        ensure!(node.api.status().await?["api_locked"] == true);
-        Ok(())
-    })
-    .await
-}
-
 #[tokio::test]
 async fn a_stopping_voter_hands_its_vote_to_a_learner() -> Result<()> {
     let context = Context::new();
@@ -42,22 +34,19 @@ async fn a_stopping_voter_hands_its_vote_to_a_learner() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_locked_node_without_user_data_joins_its_peers_and_locks_them() -> Result<()> {
+async fn a_stored_lock_does_not_keep_a_node_from_joining_its_peers() -> Result<()> {
     let context = Context::new();
-    let real = with_user_data(&Start::new(&context, "real").secret()?).await?;
-    let start = Start::new(&context, "new").secret()?;
-    let mut alone = start.clone().args(["--api-locked"]).spawn().await?;
-    until("the lock is stored", async || Ok(std::fs::metadata(context.path("new/api-locked"))?)).await?;
+    let real = with_user_data(&Start::new(&context, "real").secret()?.default_lock()).await?;
+    let start = Start::new(&context, "new").secret()?.default_lock();
+    let mut alone = start.spawn().await?;
+    alone.ready().await?;
+    ok(&alone, &["api", "lock"]).await?;
     alone.stop().await?;
 
     let new = start.args(["--peers", &real.raft.to_string()]).spawn().await?;
     until("the new node has the data", async || new.api.value("key").await?.context("it has not")).await?;
-    becomes_locked(&real).await?;
-    until("a later start would not lock the API again", async || {
-        ensure!(!context.path("new/api-lock-pending").exists());
-        Ok(())
-    })
-    .await
+    ensure!(new.api.status().await?["api_locked"] == true);
+    Ok(())
 }
 
 #[tokio::test]

@@ -402,7 +402,7 @@ async fn a_supervisor_may_hold_the_sockets() -> Result<()> {
             "127.0.0.1:0",
         ]);
         command.args(["--acme-directory", "internal", "--workers", "2", "--data-dir"]).arg(context.path("node"));
-        command.stdin(Stdio::from(std::os::fd::OwnedFd::from(listener)));
+        command.env("ROO_API_LOCKED", "false").stdin(Stdio::from(std::os::fd::OwnedFd::from(listener)));
         command.stdout(output.try_clone()?).stderr(output).kill_on_drop(true);
         Ok(command.spawn()?)
     };

@@ -62,7 +62,7 @@ test_package() {
   install -o roo -m 600 roo.secret /etc/roo/secret
   configure ROO_AWAIT_RESTORE=true ROO_SECRET_FILE=/etc/roo/secret
   systemctl start roo
-  eventually env ROO_SECRET_FILE=/etc/roo/secret roo restore "$backup"
+  eventually roo restore "$backup"
   serves_all_sites
   [ "$(certificate)" = "$serial" ]
 }

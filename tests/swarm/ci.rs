@@ -1,4 +1,4 @@
-//! docs/how-to/deploy-from-ci.md, on a locked node. Version 2 of the page's image crashes.
+//! docs/how-to/deploy-from-ci.md. Version 2 of the page's image crashes.
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -15,7 +15,7 @@ const FILES: [&str; 4] = ["shop.yml", "weight.yml", "roo-networks.yml", "network
 
 pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
     let node = fleet.node(1);
-    deploy::roo_with(fleet, Trust::Kin, &[("ROO_API_LOCKED", "true")]).await?;
+    deploy::roo(fleet, Trust::Kin).await?;
     let base = format!("FROM {}\nCOPY rootfs/ /\nENV {}=8080\nEXPOSE 8080\n", image::ORIGIN, origin::PORT);
     image::build(node, "shop:1", &base, &[find_program("curl").context("curl is missing")?], &[]).await?;
     image::build(node, "shop:2", &format!("FROM shop:1\nENV {}=1\n", origin::CRASHES), &[], &[]).await?;

@@ -84,7 +84,20 @@ async fn tells(node: &Engine) -> Result<()> {
 /// Waits until the metrics say so many, and which.
 async fn rejects(node: &Engine, count: usize) -> Result<()> {
     let process = node.docker(&["inspect", "-f", "{{.State.Pid}}", &node.container(deploy::ROO).await?]).await?;
-    let curl = ["-t", &process, "-n", "curl", "-sS", "--fail", "--max-time", "10", "http://127.0.0.1:6299/metrics"];
+    let token = format!("Authorization: Bearer {}", deploy::verb(node, &["token"]).await?.trim());
+    let curl = [
+        "-t",
+        &process,
+        "-n",
+        "curl",
+        "-sS",
+        "--fail",
+        "--max-time",
+        "10",
+        "-H",
+        &token,
+        "http://127.0.0.1:6299/metrics",
+    ];
     until("the metric counts them", async || {
         let metrics = run("nsenter", &curl).await?;
         let line = metrics.lines().find(|line| line.starts_with("roo_config_rejected_labels"));

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk::{Disk, atomic_file};
-use crate::peer::identity::{Errand, Identity, is_changing_cluster};
+use crate::peer::identity::{Errand, Identity};
 use crate::raft::ACTIVITY_FILE;
 use crate::types::id::ClusterId;
 use crate::wal::{salvage, side_files};
@@ -17,13 +17,6 @@ const PREFIX: &str = "superseded-";
 /// Exists from the detection of a fork until the next start has moved the data. It holds the name of the subdirectory.
 const FORKED_FILE: &str = "forked";
 const FORKED_VERSION: u8 = 1;
-
-/// Whether the next start on a data directory replaces its data with that of other nodes: after a rescue, after a fork, or
-/// because the node gives up an empty cluster. Blocking.
-#[must_use]
-pub fn yields_at_next_start(data_dir: &Path) -> bool {
-    data_dir.join(FORKED_FILE).exists() || is_changing_cluster(data_dir)
-}
 
 /// The subdirectories with data that was set aside. Blocking.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {

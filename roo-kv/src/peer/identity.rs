@@ -82,14 +82,6 @@ pub fn belongs_to_cluster(data_dir: &Path) -> bool {
     record.is_ok_and(|record| record.is_some_and(|record| record.standing.cluster().is_some()))
 }
 
-/// Whether the node of a data directory has given its cluster up for another cluster, which it has not joined yet.
-pub(crate) fn is_changing_cluster(data_dir: &Path) -> bool {
-    let path = data_dir.join(STANDING_FILE);
-    let Ok(Some(record)) = atomic_file::read::<Record>(&RealDisk, &path, STANDING_VERSION) else { return false };
-    let is_superseded = matches!(record.standing, Standing::Superseded { by, .. } if by.level().is_none());
-    is_superseded || record.errand == Some(Errand::Reset)
-}
-
 /// The node's identity and its standing, both on disk.
 pub(crate) struct Identity {
     pub(crate) node: NodeId,

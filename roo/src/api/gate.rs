@@ -40,12 +40,19 @@ impl Api {
 /// Waits for the caches that a request needs. Fails if the store has no state that may be served.
 pub(crate) async fn wait(api: &Api, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
     let needs_tokens = bearer(headers).is_some_and(token_cache::looks_issued);
+    let is_anonymous = bearer(headers).is_none() && !headers.contains_key(COOKIE);
     // Authentication answers these with 401.
-    let is_locked_out = bearer(headers).is_none() && !headers.contains_key(COOKIE) && api.lock.is_locked();
-    if is_locked_out || api.is_exempt(path, Exempt::Always) || (api.is_exempt(path, Exempt::FromHold) && !needs_tokens)
-    {
+    let is_locked_out = is_anonymous && !api.lock.may_be_unlocked();
+    if is_locked_out || api.is_exempt(path, Exempt::Always) {
         return Ok(());
     }
+    if api.is_exempt(path, Exempt::FromHold) && !needs_tokens {
+        if is_anonymous {
+            api.lock.wait_until_known().await;
+        }
+        return Ok(());
+    }
+
     // Many certificates may take longer to load, and most requests do not need them.
     let _ = tokio::time::timeout(HOLD_MAX, api.loading.wait()).await;
     if api.store.serving_revision().borrow().is_some() {

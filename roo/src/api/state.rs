@@ -9,6 +9,7 @@ use super::audit::AuditLog;
 use super::auth::Policy;
 use super::auth::attempts::Attempts;
 use super::auth::lock::ApiLock;
+use super::auth::refusals::Refusals;
 use super::auth::session::request::Sessions;
 use super::auth::token_cache::TokenBook;
 use super::gate::Exemptions;
@@ -28,6 +29,7 @@ pub(crate) struct Api {
     pub(crate) vault: Arc<Vault>,
     pub(crate) policy: Policy,
     pub(crate) lock: Arc<ApiLock>,
+    pub(super) refusals: Refusals,
     pub(crate) sessions: Sessions,
     pub(crate) audit: AuditLog,
     /// Places for watchers.
@@ -58,7 +60,8 @@ impl Api {
                 attempts: Attempts::default(),
             },
             loading: context.loading.clone(),
-            lock: ApiLock::start(store, &config.data_dir, config.api_locked),
+            lock: ApiLock::start(store, config.api_locked),
+            refusals: Refusals::default(),
             sessions: Sessions::start(&context.loading, control.clone(), config.dashboard_login.clone()),
             audit: AuditLog::start(&config.audit),
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),

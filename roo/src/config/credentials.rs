@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 
 use roo_kv::{Secret, SecretError};
 
+use super::package::Package;
 use super::source::{Sources, Surroundings};
-use super::{Process, Reader, boolean, secret, token};
+use super::{Process, Reader, boolean, read_file, secret, token};
+use crate::input::text::ReadError;
 
 /// The API's token as a person gave it: the token itself, or derived from the secret.
 ///
@@ -37,7 +39,7 @@ pub(crate) fn secret_from_flag(text: &str) -> Result<Secret, String> {
     given.ok_or_else(|| reader.mistakes.pop().unwrap_or_else(|| "--secret is empty".to_owned()))
 }
 
-/// The token derived from the secret that a node made for itself.
+/// The root token of the node on this machine.
 ///
 /// # Errors
 /// A sentence when there is none.
@@ -45,7 +47,10 @@ pub(crate) fn data_dir_token(
     flags: &BTreeMap<String, String>,
     surroundings: &dyn Surroundings,
 ) -> Result<String, String> {
-    data_dir_secret(flags, surroundings).map(|secret| secret.api_token())
+    with_local_node(flags, surroundings, |reader| match reader.read("token", token) {
+        Some(token) => Ok(token),
+        None => node_secret(reader).map(|secret| secret.api_token()),
+    })
 }
 
 /// The secret as a person gave it, or as a node keeps it in its data directory.
@@ -104,12 +109,74 @@ pub(crate) fn api_tls(surroundings: &dyn Surroundings) -> Result<bool, String> {
 }
 
 fn data_dir_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> Result<Secret, String> {
+    with_local_node(flags, surroundings, node_secret)
+}
+
+/// Calls `read` with the settings of the node on this machine: its data directory, and the credentials in its configuration
+/// file or in the package's settings. The command's own credentials are left out, since they may be for another cluster.
+fn with_local_node<T>(
+    flags: &BTreeMap<String, String>,
+    surroundings: &dyn Surroundings,
+    read: impl FnOnce(&mut Reader<'_>) -> Result<T, String>,
+) -> Result<T, String> {
     let dir = secret::data_dir(&Sources { flags, surroundings, file: None });
     let is_named = flags.contains_key("data-dir") || surroundings.env("ROO_DATA_DIR").is_some();
-    let dir = if is_named { dir } else { or_packaged(dir, Path::new(PACKAGED_DATA_DIR)) };
+    let no_flags = BTreeMap::new();
+
+    if let Some(package) = Package::find(surroundings) {
+        let file = read_file(&no_flags, &package).ok().flatten();
+        let sources = Sources { flags: &no_flags, surroundings: &package, file: file.as_ref() };
+        let is_packaged = if is_named { dir == secret::data_dir(&sources) } else { !dir.exists() };
+        if is_packaged {
+            return read(&mut Reader::new(sources));
+        }
+    }
+
+    // In `docker exec`, ROO_CONFIG names the node's configuration file.
+    let file = read_file(&no_flags, surroundings).ok().flatten();
+    let dir = if is_named { dir } else { secret::data_dir(&Sources { flags, surroundings, file: file.as_ref() }) };
+    let flags = BTreeMap::from([("data-dir".to_owned(), dir.display().to_string())]);
+    read(&mut Reader::new(Sources {
+        flags: &flags,
+        surroundings: &WithoutVariables(surroundings),
+        file: file.as_ref(),
+    }))
+}
+
+/// The files of a machine, without the process's environment.
+struct WithoutVariables<'a>(&'a dyn Surroundings);
+
+impl Surroundings for WithoutVariables<'_> {
+    fn env(&self, _name: &str) -> Option<String> {
+        None
+    }
+
+    fn roo_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Option<String>> {
+        self.0.read(path)
+    }
+
+    fn read_bytes(&self, path: &Path) -> Result<Vec<u8>, ReadError> {
+        self.0.read_bytes(path)
+    }
+}
+
+/// The secret that a node uses: the result of a rotation, or else the configured secret, or else the generated one.
+fn node_secret(reader: &mut Reader<'_>) -> Result<Secret, String> {
+    let dir = secret::data_dir(&reader.sources);
     if let Some(secret) = roo_kv::Keyring::current_in(&dir).map_err(|error| with_fix(&error))? {
         return Ok(secret);
     }
+    if let Some(given) = secret::read(reader) {
+        return Ok(given.secret);
+    }
+    if let Some(mistake) = reader.mistakes.pop() {
+        return Err(mistake);
+    }
+
     let path = secret_path(&dir);
     if !path.exists() {
         return Err(format!(
@@ -130,14 +197,6 @@ fn with_fix(error: &SecretError) -> String {
     }
 }
 
-/// The data directory of the systemd unit, whose environment the CLI does not have.
-const PACKAGED_DATA_DIR: &str = "/var/lib/roo";
-
-/// The default data directory, or that of the package if only this one exists.
-fn or_packaged(default: PathBuf, packaged: &Path) -> PathBuf {
-    if !default.exists() && packaged.is_dir() { packaged.to_owned() } else { default }
-}
-
 /// Where a node keeps the secret that it made for itself.
 pub(crate) fn secret_path(data_dir: &Path) -> PathBuf {
     data_dir.join("secret")
@@ -152,17 +211,5 @@ mod tests {
         let message = |kind: io::ErrorKind| with_fix(&SecretError::Io { path: "secret".into(), source: kind.into() });
         assert!(message(io::ErrorKind::PermissionDenied).contains("with sudo"));
         assert!(!message(io::ErrorKind::InvalidData).contains("sudo"));
-    }
-
-    #[test]
-    fn the_directory_of_the_package_is_used_only_if_the_default_one_is_missing() -> io::Result<()> {
-        let root = tempfile::tempdir()?;
-        let (default, packaged) = (root.path().join("roo-data"), root.path().join("roo"));
-        assert_eq!(or_packaged(default.clone(), &packaged), default);
-        std::fs::create_dir(&packaged)?;
-        assert_eq!(or_packaged(default.clone(), &packaged), packaged);
-        std::fs::create_dir(&default)?;
-        assert_eq!(or_packaged(default.clone(), &packaged), default);
-        Ok(())
     }
 }

@@ -22,6 +22,7 @@ mod nats;
 mod notify;
 mod otlp;
 mod outgoing;
+mod package;
 mod reader;
 pub(crate) mod reference;
 mod secret;
@@ -103,7 +104,8 @@ pub(crate) struct Config {
     /// Whether the API speaks TLS.
     pub(crate) api_tls: bool,
     /// Whether the node locks the API when it starts.
-    pub(crate) api_locked: bool,
+    /// `None` leaves it to the cluster, which is locked by default.
+    pub(crate) api_locked: Option<bool>,
     /// The host name under which the proxy serves the dashboard.
     pub(crate) dashboard_host: Option<HostName>,
     pub(crate) dashboard_login: Option<DashboardLogin>,
@@ -263,7 +265,9 @@ impl Config {
             http,
             https,
             api,
-            api_locked: reader.value("api-locked", boolean),
+            api_locked: reader
+                .read("api-locked", boolean)
+                .or((mode == Mode::Dev && api.ip().is_loopback()).then_some(false)),
             api_tls: reader.value("api-tls", boolean),
             dashboard_host: reader.read("dashboard-host", dashboard_host),
             dashboard_login: dashboard::read(reader),

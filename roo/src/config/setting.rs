@@ -262,8 +262,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .secret().also(&["cluster-secret"]).if_unset("generated"),
     SECURITY.setting("token", "TEXT", "The API's bearer token, at least 16 visible ASCII characters")
         .secret().also(&["api-token"]).if_unset("derived from the secret"),
-    SECURITY.setting("api-locked", "BOOL", "Lock the API at start, as `roo api lock` does")
-        .switch().see("../how-to/secure-the-api.md#lock-the-api"),
+    SECURITY.setting("api-locked", "BOOL", "With false, this node admits private addresses without a token, unless `roo api lock` has run. With true, each start runs that command")
+        .switch().if_unset("locked until `roo api unlock`; false for `roo dev` on loopback").see("../how-to/secure-the-api.md#unlock-the-api"),
     SECURITY.setting("api-tls", "BOOL", "Serve the API over TLS, with a certificate derived from the secret")
         .switch().see("../how-to/secure-the-api.md#api-over-tls"),
     SECURITY.setting("dashboard-host", "NAME", "Serve the dashboard through the proxy at https://NAME, with a login by token")

@@ -129,7 +129,7 @@ checks! {
     Descriptors = "descriptors", Node, None, Warnings, Errors, "the open file limits allow --connections";
     Ingress = "ingress", Other, Errors, All, Errors, "Docker is not known to hide client addresses";
     Api = "api", Other, Errors, Warnings, Errors,
-        "the API listens only on loopback; `roo api lock` requires a token there too";
+        "the API of this node is locked";
     Dns = "dns", Other, None, All, Errors, "the routed names resolve to this cluster";
     Failover = "failover", Node, Errors, None, Errors, "--failover-dns has withdrawn no address";
     Docker = "docker", Other, Errors, Warnings, Errors,

@@ -1,4 +1,4 @@
-//! `roo api lock`, `roo api unlock` and `--api-locked`.
+//! The default lock, `roo api lock`, `roo api unlock` and `--api-locked`.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use tokio::process::Command;
 
 use super::{as_caller, gets, start};
 use crate::support::cli::{ok, roo, text, with_timeout};
-use crate::support::cluster::{Cluster, Node, Start};
+use crate::support::cluster::{Cluster, Node, SECRET, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
@@ -29,6 +29,114 @@ async fn in_task(node: &Node, data_dir: &Path, args: &[&str]) -> Result<String> 
 
 async fn is_locked(node: &Node) -> Result<bool> {
     Ok(as_caller(node, None).get(KEYS).await?.status == 401)
+}
+
+async fn stored_lock(node: &Node) -> Result<Option<String>> {
+    node.api.value("com.roo.api-lock").await
+}
+
+#[tokio::test]
+async fn a_new_node_refuses_and_logs_callers_without_a_token() -> Result<()> {
+    let context = Context::new();
+    let dir = context.path("node");
+    let node = start(&Start::new(&context, "node").default_lock()).await?;
+    in_task(&node, &dir, &["route", "add", "http://shop.test", "127.0.0.1:9"]).await?;
+    ok(&node, &["healthcheck"]).await?;
+    ensure!(!node.process.output().contains("refused an API call"), "the CLI's probe is logged");
+
+    for (method, path) in [(Method::POST, "/roo/v1/tokens"), (Method::GET, "/metrics"), (Method::GET, KEYS)] {
+        let refusal = node.api.call(method, path, "").await?;
+        ensure!(refusal.status == 401, "{path}: {refusal:?}");
+        for advice in ["`roo token`", "`roo api unlock`", "ROO_API_LOCKED=false"] {
+            ensure!(refusal.text().contains(advice), "{}", refusal.text());
+        }
+    }
+
+    // The audit entry of this write comes after all lines about the refusals.
+    in_task(&node, &dir, &["kv", "put", "last", "1"]).await?;
+    let log = until("the log is written", async || {
+        Some(node.process.output()).filter(|log| log.contains("/kv/last")).context("it is not")
+    })
+    .await?;
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("refused an API call")).collect();
+    ensure!(matches!(lines[..], [line] if line.contains(r#""client":"127.0.0.1""#)), "{lines:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_start_follows_the_stored_choice_and_then_the_setting() -> Result<()> {
+    let context = Context::new();
+    let unset = Start::new(&context, "node").secret()?.default_lock();
+    let mut node = start(&unset.clone().environment("ROO_API_LOCKED", "false")).await?;
+    ensure!(!is_locked(&node).await? && stored_lock(&node).await?.is_none());
+
+    for (command, setting, expected) in [
+        (None, "", true),
+        (None, "false", false),
+        (Some("lock"), "false", true),
+        (Some("unlock"), "", false),
+        (None, "true", true),
+        (None, "false", true),
+    ] {
+        if let Some(command) = command {
+            ok(&node, &["api", command]).await?;
+        }
+        node.stop().await?;
+        node = start(&unset.clone().environment("ROO_API_LOCKED", setting)).await?;
+        ensure!(is_locked(&node).await? == expected, "{command:?}, then ROO_API_LOCKED={setting}");
+        if expected {
+            // Releases up to 0.11.0 are locked only by this key.
+            until("the lock is stored", async || stored_lock(&node).await?.context("it is not")).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_setting_unlocks_one_node_once_that_node_knows_its_cluster() -> Result<()> {
+    let context = Context::new();
+    let starts = Cluster::plan(&context, 2, &[])?;
+    let unlocked = starts[0].spawn().await?;
+    let refusal = as_caller(&unlocked, None).get("/roo/v1/status").await?;
+    ensure!(refusal.status == 401 && refusal.text().contains("does not know yet"), "{refusal:?}");
+
+    let locked = start(&starts[1].clone().default_lock()).await?;
+    until("the default is stored", async || stored_lock(&unlocked).await?.context("it is not")).await?;
+    ensure!(is_locked(&locked).await? && !is_locked(&unlocked).await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_cli_finds_the_credentials_in_the_package_settings_and_the_configuration_file() -> Result<()> {
+    let context = Context::new();
+    let node = start(&Start::new(&context, "node").secret()?.default_lock()).await?;
+    let [dir, file, config] = ["node", "roo.secret", "roo.json"].map(|name| context.path(name).display().to_string());
+    std::fs::write(&file, SECRET)?;
+    std::fs::write(&config, serde_json::json!({ "secret_file": file }).to_string())?;
+    std::fs::create_dir(context.path("default"))?;
+
+    let token = node.api.token.as_deref().unwrap_or_default();
+    for (settings, variable, works) in [
+        (format!("ROO_DATA_DIR={dir}\n#ROO_SECRET_FILE={file}"), None, false),
+        (format!("ROO_DATA_DIR={dir}\nROO_SECRET_FILE={file}"), None, true),
+        (format!("ROO_DATA_DIR={dir}\nROO_SECRET=\"{SECRET}\""), None, true),
+        (format!("ROO_DATA_DIR={dir}\nROO_TOKEN={token}"), None, true),
+        (format!("ROO_DATA_DIR={dir}\nROO_CONFIG={config}"), None, true),
+        ("ROO_TOKEN=the-token-of-another-node".to_owned(), Some(&config), true),
+    ] {
+        std::fs::write(context.path("default/roo"), &settings)?;
+        let script = r#"mount --bind default /etc/default && exec "$@""#;
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", script, "sh"]).arg(std::fs::canonicalize(roo_bin())?);
+        command.args(with_timeout(["kv", "put", "a", "1"])).current_dir(context.dir()).env_clear();
+        command.env("PATH", "/usr/bin:/bin").env("ROO_ADDR", node.api.address.to_string());
+        if let Some(config) = variable {
+            command.env("ROO_CONFIG", config).env("ROO_DATA_DIR", &dir);
+        }
+        let output = command.output().await?;
+        ensure!(output.status.success() == works, "{settings}: {}", text(&output));
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -56,10 +164,9 @@ async fn without_a_secret_the_cli_in_a_task_locks_and_keeps_working() -> Result<
     in_task(&node, &dir, &["kv", "put", "a", "2"]).await?;
     ensure!(in_task(&node, &dir, &["status"]).await?.contains("\napi:          locked\n"));
     let checks = in_task(&node, &dir, &["doctor", "--skip", "descriptors,disk"]).await?;
-    ensure!(checks.contains("the API is locked") && !checks.contains("roo api lock"), "{checks}");
+    ensure!(checks.contains("the API of this node is locked") && !checks.contains("roo api lock"), "{checks}");
     ok(&node, &["healthcheck"]).await?;
 
-    until("the lock is on disk", async || dir.join("api-locked").metadata().context("no marker")).await?;
     node.process.kill().await?;
     node = settings.spawn().await?;
     ensure!(is_locked(&node).await?, "unlocked after a restart");
@@ -76,7 +183,6 @@ async fn the_lock_holds_on_all_nodes_without_a_quorum_and_after_a_rescue() -> Re
     for node in &mut cluster.nodes {
         until("the node is locked", async || is_locked(node).await?.then_some(()).context("it is not")).await?;
     }
-    until("the lock is on disk", async || context.path("node-0/api-locked").metadata().context("no marker")).await?;
     for node in &mut cluster.nodes {
         node.process.kill().await?;
     }
@@ -104,6 +210,20 @@ async fn a_restore_brings_the_lock_and_never_removes_it() -> Result<()> {
         }
         ok(&node, &["restore", backup]).await?;
         ensure!(is_locked(&node).await?, "{backup}");
+    }
+
+    ok(&source, &["api", "unlock"]).await?;
+    let unlocked = context.path("unlocked").display().to_string();
+    ok(&source, &["backup", &unlocked]).await?;
+    for (name, backup, overrides_setting) in [("c", &unlocked, false), ("d", &locked, true)] {
+        let settings = Start::new(&context, name).secret()?;
+        let mut node = start(&settings.clone().default_lock()).await?;
+        until("the default is stored", async || stored_lock(&node).await?.context("it is not")).await?;
+        ok(&node, &["restore", backup]).await?;
+        ensure!(is_locked(&node).await?, "{backup}");
+
+        node.stop().await?;
+        ensure!(is_locked(&start(&settings).await?).await? == overrides_setting, "{backup}, ROO_API_LOCKED=false");
     }
     Ok(())
 }

@@ -26,17 +26,17 @@ async fn a_protected_service_must_not_publish_its_port() -> Result<()> {
 #[tokio::test]
 async fn an_unlocked_api_must_not_be_published() -> Result<()> {
     for (lines, is_reported) in [
-        ("ports: ['6299:6299']", true),
+        ("ports: ['6299:6299']", false),
         ("ports: [{target: 6299, mode: host}]\nenvironment: [ROO_API_LOCKED=false]", true),
-        ("ports: ['7000:7000']\nenvironment: {ROO_API: ':7000'}", true),
-        ("ports: ['7000:7000']\ncommand: run --api :7000", true),
-        ("ports: ['127.0.0.1:6299:6299', '80:80']", false),
-        ("ports: ['6299:6299']\nenvironment: {ROO_API_LOCKED: '${LOCKED:-true}'}", false),
+        ("ports: ['7000:7000']\nenvironment: {ROO_API: ':7000', ROO_API_LOCKED: false}", true),
+        ("ports: ['7000:7000']\ncommand: run --api :7000 --api-locked=false", true),
+        ("ports: ['127.0.0.1:6299:6299', '80:80']\nenvironment: [ROO_API_LOCKED=false]", false),
+        ("ports: ['6299:6299']\nenvironment: {ROO_API_LOCKED: '${LOCKED:-}'}", false),
         ("ports: ['6299:6299']\nenvironment: {ROO_API_LOCKED: true}", false),
         ("ports: ['6299:6299']\ncommand: run --api-locked --swarm", false),
     ] {
         let file = web(&format!("image: roo:latest\n{lines}"));
-        let parts = Vec::from_iter(is_reported.then_some("ROO_API_LOCKED=true"));
+        let parts = Vec::from_iter(is_reported.then_some("ROO_API_LOCKED=false"));
         Project::with(&[("compose.yml", &file)])?.expect("--strict", is_reported.into(), &parts).await?;
     }
     Ok(())

@@ -46,11 +46,11 @@ fn the_health_check_tolerates_three_slow_minutes_and_passes_early() -> Result<()
 }
 
 #[test]
-fn the_first_deployment_on_swarm_locks_the_api() -> Result<()> {
+fn the_first_deployment_on_swarm_keeps_the_default_lock() -> Result<()> {
     for page in ["README.md", "docs/tutorials/docker-swarm.md"] {
         let text = read(page)?;
         let mut deployments = text.lines().filter(|line| line.contains("docker stack deploy")).peekable();
-        ensure!(deployments.peek().is_some() && deployments.all(|line| line.contains("ROO_API_LOCKED=true")), "{page}");
+        ensure!(deployments.peek().is_some() && deployments.all(|line| !line.contains("ROO_API_LOCKED")), "{page}");
         ensure!(text.contains("Authorization: Bearer"), "{page} shows no call with a token");
     }
     Ok(())

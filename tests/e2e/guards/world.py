@@ -133,7 +133,7 @@ class NodeProcess(Node):
     def __init__(self, binary, folder, engine):
         self.binary, self.folder, self.engine, self.process = binary, folder, engine, None
         api, plain, https, raft, dns = (f"127.0.0.1:{free_port()}" for _ in range(5))
-        self.environment = {"ROO_SECRET": SECRET}
+        self.environment = {"ROO_SECRET": SECRET, "ROO_API_LOCKED": "false"}
         token = subprocess.check_output([binary, "token"], env=self.environment, text=True).strip()
         super().__init__(api, plain, token, https=https, raft=raft, dns=dns)
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Context as _;
 use tokio::process::Command;
 
-use super::{FEW_CONNECTIONS, advice, diagnosed, id, start, status};
+use super::{FEW_CONNECTIONS, advice, diagnosed, id, status};
 use crate::docker::daemon::isolated;
 use crate::support::cli::ok;
 use crate::support::cluster::{Node, Start, formed};
@@ -83,24 +83,6 @@ async fn a_partition_of_two_other_nodes_and_mtu_faults_are_found() -> Result<()>
         let peers = advice(&found, "peers");
         ensure!(peers.contains(&b) && peers.contains(&c) && !peers.contains(&a) && peers.contains("4789"), "{peers}");
         Ok(())
-    })
-    .await
-}
-
-#[tokio::test]
-async fn an_api_that_the_network_can_write_to_is_found() -> Result<()> {
-    isolated(async {
-        let context = Context::new();
-        shell(BRIDGE).await?;
-        let open = start(attached(&context, 1)).await?;
-        open.api.put("written-by", "anybody").await?;
-        let found = diagnosed(&open, &[], &[&format!("warning api {}", id(&open).await?)]).await?;
-        ensure!(advice(&found, "api").contains("roo api lock"), "{found}");
-        assert_eq!(found["findings"][0]["id"], format!("api-open:{}", id(&open).await?));
-
-        let mut secured = start(attached(&context, 2).args(["--token", "a-token-for-this-test"])).await?;
-        secured.api.token = Some("a-token-for-this-test".to_owned());
-        diagnosed(&secured, &[], &[]).await.map(drop)
     })
     .await
 }

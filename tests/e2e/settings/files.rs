@@ -21,7 +21,7 @@ use crate::support::{Result, ensure};
 fn spawn(context: &Context, content: impl AsRef<[u8]>, args: &[&str]) -> Result<Process> {
     std::fs::write(context.path("config.json"), content)?;
     let mut command = Command::new(roo_bin());
-    command.args(args).current_dir(context.dir()).env_clear();
+    command.args(args).current_dir(context.dir()).env_clear().env("ROO_API_LOCKED", "false");
     command.args(["--http=127.0.0.1:0", "--https=127.0.0.1:0", "--api=127.0.0.1:0", "--raft=127.0.0.1:0"]);
     command.args(["--acme-directory=internal", "--workers=1"]);
     Process::spawn(command, &context.path("log"))

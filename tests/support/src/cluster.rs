@@ -43,6 +43,8 @@ pub struct Start {
     environment: Vec<(String, PathBuf)>,
     /// Certificates come from the internal CA.
     authority: bool,
+    /// `ROO_API_LOCKED=false` is set, so that a test needs no token.
+    is_unlocked: bool,
     http_port: u16,
     https_port: u16,
     api_port: u16,
@@ -62,6 +64,7 @@ impl Start {
             under: Vec::new(),
             environment: Vec::new(),
             authority: true,
+            is_unlocked: true,
             http_port: 0,
             https_port: 0,
             api_port: 0,
@@ -119,6 +122,12 @@ impl Start {
     /// Leaves it to further arguments where certificates come from.
     pub fn without_authority(mut self) -> Self {
         self.authority = false;
+        self
+    }
+
+    /// Leaves `ROO_API_LOCKED` unset, so that the API is locked as it is by default.
+    pub fn default_lock(mut self) -> Self {
+        self.is_unlocked = false;
         self
     }
 
@@ -193,6 +202,7 @@ impl Start {
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ROO_")) {
             command.env_remove(name);
         }
+        command.envs(self.is_unlocked.then_some(("ROO_API_LOCKED", "false")));
         command.envs(self.environment.iter().cloned());
         command
     }

@@ -1,82 +1,126 @@
-//! `roo api lock`: a key in the store that makes every node require a token.
+//! Whether a caller needs a token. The first rule that applies decides:
+//!
+//! 1. `roo api lock` and `--api-locked` lock all nodes.
+//! 2. A node that has no state yet that it may serve is locked, because it may have missed that command.
+//! 3. `roo api unlock` unlocks all nodes, and `--api-locked=false` unlocks one node.
+//! 4. Otherwise the API is locked.
+//!
+//! Releases up to 0.11.0 are locked only while the key [`keys::API_LOCK`] exists. So a node that is locked by rule 4 stores
+//! that key with the value [`BY_DEFAULT`], which keeps the API locked on older members and after a rollback.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use roo_kv::{Key, PutOptions, ReadLevel, Revision, Status, Store};
+use parking_lot::Mutex;
+use roo_kv::{Compare, Expect, Key, Op, ReadLevel, Revision, Status, Store, Test, Txn};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::process::essential;
 use crate::store::keys;
-use crate::task::spawn_blocking;
 
 /// Earlier releases ignore the key.
 pub(crate) const FEATURE_LEVEL: u8 = keys::level::API_LOCK;
-/// An empty file in the data directory of a locked node. After a crash the state lacks the last writes until there is a quorum.
-const MARKER: &str = "api-locked";
-/// An empty file in the data directory of a locked node that has yielded, until its new cluster has stored the lock.
-const PENDING_MARKER: &str = "api-lock-pending";
+/// The value of [`keys::API_LOCK`] in a cluster whose administrator has neither locked nor unlocked the API.
+pub(crate) const BY_DEFAULT: &[u8] = b"default";
+/// How long after the start a request without a token may wait for rule 2 to end. Without a leader, that takes 3 s.
+const START_HOLD: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const NO_TERM: u64 = u64::MAX;
 
-/// Makes a locked node that is about to replace its data lock the cluster that it joins. Call it before the store is opened.
-pub(crate) fn keep_if_yielding(data_dir: &Path) -> std::io::Result<()> {
-    if data_dir.join(MARKER).exists() && roo_kv::yields_at_next_start(data_dir) {
-        tracing::warn!("this node's API is locked, so it locks the API of the cluster that it joins");
-        set_marker(&data_dir.join(PENDING_MARKER), true)?;
-    }
-    Ok(())
+/// What the store says about the lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Choice {
+    Locked,
+    Unlocked,
+    None,
 }
 
 /// The lock as this node knows it.
 pub(crate) struct ApiLock {
     store: Store,
-    key: Key,
+    lock_key: Key,
+    unlock_key: Key,
     status: watch::Receiver<Status>,
-    /// `--api-locked` is set or [`PENDING_MARKER`] exists, and the lock is not stored yet.
+    serving_revision: watch::Receiver<Option<Revision>>,
+    started: Instant,
+    /// `--api-locked=false` is set.
+    is_unlocked_by_setting: bool,
+    /// `--api-locked` is set, and the lock is not stored yet.
     is_pending: AtomicBool,
-    marker: PathBuf,
-    /// The node started with the marker, and has not caught up since.
-    is_marked: AtomicBool,
     /// What the store said last, for when it has stopped.
-    was_stored: AtomicBool,
+    last_choice: Mutex<Choice>,
     /// The term in which a linearizable read showed that this node has caught up.
     confirmed_term: AtomicU64,
 }
 
 impl ApiLock {
-    /// With `starts_locked` this node is locked at once, and the cluster as soon as it can store the lock.
-    pub(crate) fn start(store: &Store, data_dir: &Path, starts_locked: bool) -> Arc<Self> {
-        let marker = data_dir.join(MARKER);
-        let starts_locked = starts_locked || data_dir.join(PENDING_MARKER).exists();
+    /// `setting` is the value of `--api-locked`.
+    pub(crate) fn start(store: &Store, setting: Option<bool>) -> Arc<Self> {
         let lock = Arc::new(Self {
             store: store.clone(),
-            key: keys::api_lock(),
+            lock_key: keys::api_lock(),
+            unlock_key: keys::api_unlock(),
             status: store.status_changes(),
-            is_pending: starts_locked.into(),
-            is_marked: marker.exists().into(),
-            marker,
-            was_stored: true.into(),
+            serving_revision: store.serving_revision(),
+            started: Instant::now(),
+            is_unlocked_by_setting: setting == Some(false),
+            is_pending: (setting == Some(true)).into(),
+            last_choice: Mutex::new(Choice::Locked),
             confirmed_term: NO_TERM.into(),
         });
+
         essential::spawn_finite(Arc::clone(&lock).follow());
-        if starts_locked {
-            essential::spawn_finite(Arc::clone(&lock).store_pending());
+        if !lock.is_unlocked_by_setting {
+            essential::spawn_finite(Arc::clone(&lock).store_at_start());
         }
         lock
     }
 
-    /// Reads the node's own state and not a mirror of it, so the answer is never older than the data that it guards.
     pub(crate) fn is_locked(&self) -> bool {
-        let is_stored = || match self.store.get(&self.key, ReadLevel::Stale).now_or_never() {
-            Some(Ok(entry)) => entry.is_some(),
-            _ => self.was_stored.load(Ordering::Relaxed),
-        };
-        self.is_pending.load(Ordering::Acquire) || self.is_marked.load(Ordering::Acquire) || is_stored()
+        !self.is_known() || !self.may_be_unlocked()
+    }
+
+    /// Whether this node's state is recent enough to unlock the API.
+    pub(crate) fn is_known(&self) -> bool {
+        self.serving_revision.borrow().is_some()
+    }
+
+    /// Whether the API is unlocked by this node's state, which may be old.
+    pub(crate) fn may_be_unlocked(&self) -> bool {
+        if self.is_pending.load(Ordering::Acquire) {
+            return false;
+        }
+        match self.stored_choice().unwrap_or_else(|| *self.last_choice.lock()) {
+            Choice::Locked => false,
+            Choice::Unlocked => true,
+            Choice::None => self.is_unlocked_by_setting,
+        }
+    }
+
+    /// Waits for [`is_known`](Self::is_known), but only in the first seconds after the start.
+    pub(crate) async fn wait_until_known(&self) {
+        let mut revision = self.serving_revision.clone();
+        let _ = tokio::time::timeout_at(self.started + START_HOLD, revision.wait_for(Option::is_some)).await;
+    }
+
+    /// Reads the node's own state and not a mirror of it, so the answer is never older than the data that it guards.
+    /// `None` if the store has stopped.
+    fn stored_choice(&self) -> Option<Choice> {
+        let read = |key| self.store.get(key, ReadLevel::Stale).now_or_never()?.ok();
+
+        let is_unlocked = read(&self.unlock_key)?.is_some();
+        let is_locked = read(&self.lock_key)?.is_some_and(|entry| entry.value != BY_DEFAULT);
+
+        // An older member's `roo api lock` leaves the other key in place.
+        Some(match (is_locked, is_unlocked) {
+            (true, _) => Choice::Locked,
+            (false, true) => Choice::Unlocked,
+            (false, false) => Choice::None,
+        })
     }
 
     /// False if this node may have missed the lock: it has just started or joined, or had no leader.
@@ -93,83 +137,82 @@ impl ApiLock {
     pub(crate) async fn confirm(&self) -> Result<(), roo_kv::Error> {
         let term = self.ready_term();
         self.confirmed_term.store(NO_TERM, Ordering::Relaxed);
-        self.store.get(&self.key, ReadLevel::Linearizable).await?;
+        self.store.get(&self.lock_key, ReadLevel::Linearizable).await?;
         self.confirmed_term.store(term, Ordering::Relaxed);
-        self.is_marked.store(false, Ordering::Release);
         Ok(())
     }
 
     /// The cluster must be at [`FEATURE_LEVEL`].
     pub(crate) async fn lock(&self) -> Result<Revision, roo_kv::Error> {
-        self.store.put(self.key.clone(), Bytes::from_static(b"true"), PutOptions::default()).await
+        let success = vec![put(&self.lock_key, b"true"), Op::Delete { key: self.unlock_key.clone() }];
+        Ok(self.store.txn(Txn { success, ..Txn::default() }).await?.revision)
     }
 
     pub(crate) async fn unlock(&self) -> Result<Revision, roo_kv::Error> {
-        let deleted = self.store.delete(&self.key, None).await?;
-        self.end_pending().await;
-        self.is_marked.store(false, Ordering::Release);
-        Ok(deleted.unwrap_or_else(|| self.store.revision()))
+        let success = vec![put(&self.unlock_key, b"true"), Op::Delete { key: self.lock_key.clone() }];
+        let outcome = self.store.txn(Txn { success, ..Txn::default() }).await?;
+        self.is_pending.store(false, Ordering::Release);
+        Ok(outcome.revision)
     }
 
     async fn follow(self: Arc<Self>) {
-        let mut status = self.status.clone();
-        while self.is_marked.load(Ordering::Acquire) && status.wait_for(Status::is_ready).await.is_ok() {
-            if self.confirm().await.is_err() {
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-        }
-        let mut changes = self.store.watch(self.key.as_str());
+        let mut changes = self.store.watch(keys::API_LOCK_AND_UNLOCK_PREFIX);
         while changes.next_all().await.is_ok() {
-            if let Ok(entry) = self.store.get(&self.key, ReadLevel::Stale).await {
-                let (marker, is_locked) = (self.marker.clone(), entry.is_some());
-                self.was_stored.store(is_locked, Ordering::Relaxed);
-                if let Ok(Err(error)) = spawn_blocking(move || set_marker(&marker, is_locked)).await {
-                    tracing::warn!(path = %self.marker.display(), %error, "cannot update the marker of the API lock");
-                }
+            if let Some(choice) = self.stored_choice() {
+                *self.last_choice.lock() = choice;
             }
         }
     }
 
-    async fn store_pending(self: Arc<Self>) {
+    /// Stores the lock of `--api-locked`, or else the default, as soon as the cluster can.
+    async fn store_at_start(self: Arc<Self>) {
         let mut status = self.status.clone();
         let mut has_warned = false;
-        while status.wait_for(Status::is_ready).await.is_ok() && self.is_pending.load(Ordering::Acquire) {
+        while status.wait_for(Status::is_ready).await.is_ok() {
+            let is_pending = self.is_pending.load(Ordering::Acquire);
             match self.store.require_feature_level(FEATURE_LEVEL) {
-                Ok(()) if self.store_if_absent().await.is_ok() => {
-                    return self.end_pending().await;
+                Ok(()) => {
+                    let stored = if is_pending { self.store_pending().await } else { self.store_default().await };
+                    if stored.is_ok() {
+                        return;
+                    }
                 }
                 Err(error) if !has_warned && !error.lagging.is_empty() => {
                     has_warned = true;
-                    tracing::warn!(%error, "--api-locked locks only this node until all nodes support the lock");
+                    tracing::warn!(%error, "the API of older nodes cannot be locked until all nodes support the lock");
                 }
-                _ => {}
+                Err(_) => {}
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    async fn end_pending(&self) {
-        self.is_pending.store(false, Ordering::Release);
-
-        let marker = self.marker.with_file_name(PENDING_MARKER);
-        if let Ok(Err(error)) = spawn_blocking(move || set_marker(&marker, false)).await {
-            tracing::warn!(%error, "cannot delete `{PENDING_MARKER}` in the data directory; the next start locks the API");
+    /// Returns once this node has applied the lock.
+    async fn store_pending(&self) -> Result<(), roo_kv::Error> {
+        self.confirm().await?;
+        while self.stored_choice() != Some(Choice::Locked) {
+            self.lock().await?;
+            self.confirm().await?;
         }
+        self.is_pending.store(false, Ordering::Release);
+        Ok(())
     }
 
-    /// Returns once this node has applied the lock.
-    async fn store_if_absent(&self) -> Result<(), roo_kv::Error> {
-        while self.store.get(&self.key, ReadLevel::Linearizable).await?.is_none() {
-            self.lock().await?;
+    async fn store_default(&self) -> Result<(), roo_kv::Error> {
+        let both = [&self.lock_key, &self.unlock_key];
+        for key in both {
+            // Most starts then add nothing to the log.
+            if self.store.get(key, ReadLevel::Linearizable).await?.is_some() {
+                return Ok(());
+            }
         }
-        Ok(())
+
+        let compare = both.map(|key| Compare { key: key.clone(), test: Test::Expect(Expect::Absent) }).to_vec();
+        let success = vec![put(&self.lock_key, BY_DEFAULT)];
+        self.store.txn(Txn { compare, success, failure: Vec::new() }).await.map(drop)
     }
 }
 
-fn set_marker(path: &Path, is_locked: bool) -> std::io::Result<()> {
-    match (is_locked, path.exists()) {
-        (true, false) => std::fs::File::create(path)?.sync_all(),
-        (false, true) => std::fs::remove_file(path),
-        _ => Ok(()),
-    }
+fn put(key: &Key, value: &'static [u8]) -> Op {
+    Op::Put { key: key.clone(), value: Bytes::from_static(value), lease: None }
 }

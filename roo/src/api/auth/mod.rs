@@ -1,4 +1,4 @@
-//! Who sends a request: whoever has a token, or, while nobody set one, somebody on a private network.
+//! Identifies the caller of a request: by its token, or on an unlocked API by its private address.
 //!
 //! Every request carries its [`Caller`]. A layer of this file stands before every path that is not open to all: it puts
 //! the [`Rights`] of whoever is let in into the request, and tells the audit log of writes. Behind [`identified`] it is
@@ -8,6 +8,7 @@ pub(crate) mod attempts;
 pub(crate) mod browser;
 pub(crate) mod lock;
 mod recheck;
+pub(crate) mod refusals;
 pub(crate) mod rights;
 pub(crate) mod session;
 pub(crate) mod token_cache;
@@ -131,8 +132,17 @@ impl ApiError {
 
     pub(crate) fn locked() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "token-needed", "the API is locked, so this call needs a token").hint(
-            "send `Authorization: Bearer <token>`, or give the CLI ROO_TOKEN or --data-dir; `roo token add` creates a token",
+            "send `Authorization: Bearer <token>`, or give the CLI ROO_TOKEN. On a node, `roo token` prints the root token and \
+             `roo token add` creates others; run the CLI there with sudo, `docker exec` or --data-dir. To admit private \
+             addresses without a token, run `roo api unlock`, or start the node with ROO_API_LOCKED=false",
         )
+    }
+
+    /// For a node that may be unlocked, but has not caught up with its cluster yet.
+    fn lock_unknown() -> Self {
+        let message = "this node does not know yet whether its cluster has locked the API, so this call needs a token";
+        Self::new(StatusCode::UNAUTHORIZED, "token-needed", message)
+            .hint("wait until /readyz passes, or send `Authorization: Bearer <token>`; `roo token` on a node prints it")
     }
 
     fn too_many_wrong_tokens(wait: Duration) -> Self {
@@ -173,7 +183,9 @@ impl Caller {
     pub(crate) fn new(api: &Api, client: Client, rights: Result<Rights, ApiError>) -> Self {
         let address = Some(client.peer.ip().to_canonical());
         let rights = match rights {
-            Ok(rights) if rights.is_anonymous() && api.lock.is_locked() => Err(ApiError::locked()),
+            Ok(rights) if rights.is_anonymous() && api.lock.is_locked() => {
+                Err(if api.lock.may_be_unlocked() { ApiError::lock_unknown() } else { ApiError::locked() })
+            }
             Ok(rights) => {
                 Ok(Rights { address, limits_lists: rights.read != Scope::All && api.lock.is_locked(), ..rights })
             }
@@ -209,6 +221,10 @@ impl Caller {
         let audited = match self.rights.as_ref().map_err(|refusal| refusal.code) {
             Err("wrong-token") => true,
             Err("too-many-wrong-tokens") => false,
+            Err("token-needed") => {
+                api.refusals.log(self.client.peer.ip(), request.uri().path());
+                audited
+            }
             _ => audited,
         };
         if audited && api.audit.is_full() {

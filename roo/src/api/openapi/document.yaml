@@ -5,8 +5,8 @@ info:
   description: >-
     Every node serves this API and forwards to the leader where needed. An operation's security requirement and `x-access` name the
     access it needs: `open` (anyone), `read` (any accepted caller), `key` (by the token's key prefixes), `admin` or `export`.
-    A caller on a private network may read without a token, and may do all but export while no secret or token is configured.
-    After `roo api lock`, only the health checks and the dashboard's files and login are open, and lists obey token scopes.
+    Without a token, only the health checks and the dashboard's files and login are open, and lists obey token scopes. On an
+    unlocked API, a caller on a private network may read without a token, and may do all but export while no secret or token is configured.
     Every `GET` also answers `HEAD`. Every response has `X-Request-Id`, and for an accepted caller `X-Roo-Revision`.
   license: {name: MIT or Apache-2.0, identifier: MIT OR Apache-2.0}
 servers:

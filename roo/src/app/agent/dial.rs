@@ -69,7 +69,10 @@ fn describe(error: Error) -> DialError {
     let Error::Http(response) = error else { return error.to_string().into() };
     let body: Value = serde_json::from_slice(response.body().as_deref().unwrap_or_default()).unwrap_or_default();
     let advice = match response.status().as_u16() {
-        401 => "; the cluster needs a token: create one with `roo token add`, and pass it in --token",
+        401 => {
+            "; this agent needs a token. On a node, run `roo token add agent --read com.roo.service: com.roo.registry.host: \
+             --write com.roo.service: com.roo.registry.host:`, and give the agent the result in --token or ROO_TOKEN_FILE"
+        }
         403 => "; check --token",
         404 => "; upgrade the node, or check that this is its API port",
         _ if body["code"] == "tls-needed" => "; write https:// in --join",

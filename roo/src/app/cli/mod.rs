@@ -110,7 +110,7 @@ enum Command {
     Restore(backup::Restore),
     /// Show the internal CA, or print a root certificate
     Ca(ca::Args),
-    /// Lock the API, so that every call needs a token, or unlock it
+    /// Unlock the API, so that private addresses need no token, or lock it again
     Api(WithClient<api::Command>),
     /// Print the root API token, or manage scoped tokens
     Token(token::Args),

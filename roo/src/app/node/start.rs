@@ -257,9 +257,6 @@ async fn open_store(
     if let Some(waiting) = waiting {
         waiting.store().await?;
     }
-    api::auth::lock::keep_if_yielding(&config.data_dir).map_err(|error| {
-        Failure::Failed(format!("cannot write to the data directory {}: {error}", config.data_dir.display()))
-    })?;
     let store =
         allocator::without_decay(store::start(config, listener, secret, trust::orchestrator(config), level)).await?;
     let internal = config.authority == Authority::Internal;

@@ -6,13 +6,13 @@ paths:
       operationId: lockApi
       summary: lock the API
       description: always needs a token
-      x-links: {lock: "../how-to/secure-the-api.md#lock-the-api"}
       x-access: admin
       responses: {"200": {description: The API is locked., json: {$ref: LockChange}}}
       x-errors: {"409": [feature-level]}
     delete:
       operationId: unlockApi
       summary: unlock it
+      x-links: {unlock: "../how-to/secure-the-api.md#unlock-the-api"}
       x-access: admin
       responses: {"200": {description: The API is unlocked., json: {$ref: LockChange}}}
   /roo/v1/tokens:

@@ -7,6 +7,7 @@ use std::time::Duration;
 use roo_discovery::Instance;
 use roo_kv::{Existing, Key, ReadLevel, RestorePolicy, Scan, Store};
 
+use crate::api::auth::lock;
 use crate::context::problems::{Problems, TaskProblem};
 use crate::features::certs::status::{CertificateBook, is_imported};
 use crate::features::discovery::docker::{self, PLAIN_SOURCE_PREFIX, SOURCE_PREFIX as SWARM_SOURCE_PREFIX};
@@ -50,9 +51,9 @@ impl RestorePolicy for Policy {
     }
 
     fn existing(&self, key: &Key, value: &[u8], in_backup: bool) -> Existing {
-        // A restore never unlocks the API.
+        // A backup's `roo api lock` replaces the default, but a restore never unlocks the API.
         if key.as_str() == keys::API_LOCK {
-            return Existing::Keep;
+            return if in_backup && value == lock::BY_DEFAULT { Existing::Replace } else { Existing::Keep };
         }
         // What the backup lacks stays, so that those sites are not interrupted.
         let unless_in_backup = if in_backup { Existing::Replace } else { Existing::Keep };

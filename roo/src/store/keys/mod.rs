@@ -14,6 +14,8 @@ pub(crate) use self::table::*;
 pub(crate) const ROUTES_AND_AUTHOR_PREFIX: &str = "com.roo.host";
 /// What named policies and the copies of their hosts start with, so that one watch has both.
 pub(crate) const POLICIES_AND_HOSTS_PREFIX: &str = "com.roo.policy";
+/// One watch of this prefix sees `roo api lock` and `roo api unlock`.
+pub(crate) const API_LOCK_AND_UNLOCK_PREFIX: &str = "com.roo.api-";
 /// Everything that belongs to Roo.
 pub(crate) const ROO_PREFIX: &str = "com.roo.";
 
@@ -46,9 +48,9 @@ pub(crate) fn reserves_under(prefix: &str) -> bool {
 
 /// Whether the key holds *user data*, which a node never deletes in order to join another cluster.
 ///
-/// That is every key except Roo's own bookkeeping and the API's lock, which a node takes along to the other cluster.
+/// That is every key except Roo's own bookkeeping and the API's lock, for which the other cluster's choice applies.
 pub(crate) fn is_user_data(key: &str) -> bool {
-    matches!(row(key).writer, Writer::User | Writer::Admin) && key != API_LOCK
+    matches!(row(key).writer, Writer::User | Writer::Admin) && !key.starts_with(API_LOCK_AND_UNLOCK_PREFIX)
 }
 
 /// The key of the route for `origin`.
@@ -89,6 +91,11 @@ pub(crate) fn accepted(id: &str) -> Result<Key, roo_kv::KeyError> {
 /// The key that locks the API.
 pub(crate) fn api_lock() -> Key {
     known(API_LOCK.to_owned())
+}
+
+/// The key that unlocks the API.
+pub(crate) fn api_unlock() -> Key {
+    known(API_UNLOCK.to_owned())
 }
 
 /// The key of the logouts of the token `name`.
@@ -399,6 +406,7 @@ mod tests {
             ("com.roo.lock:issuer", true),
             ("com.roo.image:shop:1", true),
             ("com.roo.api-lock", true),
+            ("com.roo.api-unlock", true),
             ("com.roo.cache:a.b", false),
             ("com.roo.acme.dns-account:a.b:x", false),
             ("com.roo.acme.wish:a.b", false),

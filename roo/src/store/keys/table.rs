@@ -151,8 +151,10 @@ table! {
     STICKY = "com.roo.sticky", Sealed, Roo, Copied, 2;
     /// `<name>`: the rights of an API token.
     TOKEN_PREFIX = "com.roo.token:", Sealed, Admin, Copied, 1;
-    /// Present while every API call needs a token.
+    /// `true` after `roo api lock`, or `default`. Releases up to 0.11.0 are locked while it exists.
     API_LOCK = "com.roo.api-lock", Plain, Admin, Checked, 3;
+    /// Present after `roo api unlock`, which must also work during an upgrade. Earlier releases ignore it.
+    API_UNLOCK = "com.roo.api-unlock", Plain, Admin, Skipped, 1;
     /// `<name>`: the dashboard sessions of a token that were logged out.
     LOGOUT_PREFIX = "com.roo.logout:", Plain, Roo, Copied, 1;
     /// `<hash>`: the single sign-on sessions of a user that have ended.

@@ -13,7 +13,7 @@ use crate::model::access::LockChange;
 pub(crate) enum Command {
     /// Require a token for everything but the health endpoints, on all nodes
     Lock,
-    /// Let private addresses use the API without a token again
+    /// Let private addresses use the API without a token, on all nodes
     Unlock,
 }
 
@@ -30,7 +30,10 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
             "locked the API: every call but the health checks needs a token\n\
              `roo token add` creates tokens for Prometheus, agents and scripts; `roo token ls` lists those that exist",
         ),
-        Command::Unlock => (Method::DELETE, "unlocked the API; a node that starts with --api-locked locks it again"),
+        Command::Unlock => (
+            Method::DELETE,
+            "unlocked the API: private addresses need no token; a node that starts with ROO_API_LOCKED=true locks it again",
+        ),
     };
     let response = client.send(method, "/roo/v1/api-lock", Bytes::new()).await?;
     let LockChange { unconfirmed, .. } = client::parse(&response)?;

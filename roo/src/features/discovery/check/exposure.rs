@@ -19,16 +19,16 @@ pub(super) fn is_api_variable(name: &str) -> bool {
 
 /// A warning only, since `roo api lock` may have stored the lock in the cluster.
 pub(super) fn unlocked_api(name: &str, service: &Declared) -> Option<Problem> {
-    let is_locked = service.setting("--api-locked", "ROO_API_LOCKED").is_some_and(|text| boolean(text) == Ok(true));
-    if !service.runs_roo() || is_locked {
+    let is_unlocked = service.setting("--api-locked", "ROO_API_LOCKED").is_some_and(|text| boolean(text) == Ok(false));
+    if !service.runs_roo() || !is_unlocked {
         return None;
     }
 
     let address = service.setting("--api", "ROO_API");
     let port = address.and_then(|text| text.rsplit(':').next()?.parse().ok()).unwrap_or(API_PORT_DEFAULT);
     let message = format!(
-        "ports publishes the API's port {port}, and `environment` does not lock the API. Callers with a private address need no token, \
-         and Docker gives such an address to IPv6 clients and in the routing mesh: set ROO_API_LOCKED=true, or remove the port"
+        "ports publishes the API's port {port}, and ROO_API_LOCKED=false lets all private networks of the machine use it without a \
+         token: remove that setting, or the port"
     );
     is_exposed(&service.ports, port).then(|| warning(name, message))
 }

@@ -84,13 +84,6 @@ impl Exposure {
             let message =
                 format!("{node} publishes its API port: its machine's private networks can {access} without a token");
             ("published", Severity::error_if(!self.needs_token), message, API_FIX)
-        } else if !self.needs_token && !is_locked {
-            let mut message =
-                format!("the API of {node} listens on {api}, and any private address can {access} without a token");
-            if self.knows_ports == Some(false) {
-                message.push_str("; if Docker publishes that port, IPv6 clients may get a private address too");
-            }
-            ("open", Severity::Warning, message, "run `roo api lock`, or listen on loopback: --api 127.0.0.1:6299")
         } else if is_public && !self.api_tls {
             let message =
                 format!("the API of {node} listens on a public address without TLS, so tokens travel unencrypted");
@@ -155,14 +148,9 @@ pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut R
             }
         }
     }
-    if is_locked {
-        results.notes.push((Check::Api, "ok", "the API is locked".to_owned()));
-    } else if reports.iter().any(|(_, report)| report.exposure.api.is_some_and(|api| !api.ip().is_loopback())) {
-        results.notes.push((
-            Check::Api,
-            "ok",
-            "private addresses can read every key until you run `roo api lock`".to_owned(),
-        ));
+    if !is_locked {
+        let summary = "the API of this node is unlocked, so private addresses need no token; `roo api lock` locks it";
+        results.notes.push((Check::Api, "ok", summary.to_owned()));
     }
     note_ingress(reports, results);
 }

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_kv::{Peers, ReadLevel, Status};
+use roo_kv::{Peers, Status};
 use roo_proxy::{HostName, RuleFinding, Scheme};
 use rustix::process::{Resource, getrlimit};
 use schemars::JsonSchema;
@@ -35,7 +35,6 @@ use crate::config::{Config, DockerAt};
 use crate::features::routes::{self, web_root};
 use crate::model::check::Check;
 use crate::process::fd_limit;
-use crate::store::keys;
 
 /// The question is whether to probe the links to other nodes, and the answer is a [`Report`].
 const TOPIC: &str = "doctor/1";
@@ -243,8 +242,7 @@ impl Monitor {
         let status = self.store.status();
         let reports = reports.answered;
         links::check(&status, &reports, &mut results);
-        let lock = self.store.get(&keys::api_lock(), ReadLevel::Stale).await;
-        exposure::check(&reports, matches!(lock, Ok(Some(_))), &mut results);
+        exposure::check(&reports, self.api_lock.is_locked(), &mut results);
         for finding in reports.into_iter().flat_map(|(_, report)| report.into_findings()) {
             // All tasks of a service report the same ports and files.
             if !results.findings.contains(&finding) {
