@@ -65,7 +65,9 @@ class World(contextlib.ExitStack):
 
     def start_roo(self, *flags, **variables):
         listeners = ["--http", "127.0.0.1:80", "--https", "127.0.0.1:443", "--workers", "1", "--start-delay", "200ms"]
-        self.spawn("roo", self.binary, "run", "--data-dir", "roo-data", "--api-locked=false", *listeners, *flags, **variables)
+        self.spawn(
+            "roo", self.binary, "run", "--data-dir", "roo-data", "--api-locked=false", *listeners, *flags, **variables
+        )
         until("Roo", lambda: self.run("curl", "-fsS", "http://127.0.0.1:6299/readyz") is not None)
 
     def roo(self, *words):

@@ -72,9 +72,12 @@ class Node:
         vars(self).update(more)
 
     def call(self, method, path, body=None):
-        """The API's response to a call that must succeed."""
+        """The API's response to a call that must succeed. If the node asks for a confirmation, this gives it."""
         body = json.dumps(body) if isinstance(body, dict) else body
         status, text = send(self.api, method, path, body, self.authorization)
+        if status == 409 and "`?confirm=true`" in text:
+            confirmed = f"{path}{'&' if '?' in path else '?'}confirm=true"
+            status, text = send(self.api, method, confirmed, body, self.authorization)
         assert status < 300, f"{method} {path}: {status} {text}"
         return json.loads(text) if text.startswith(("{", "[")) else text
 

@@ -34,6 +34,11 @@ impl Api {
         }
     }
 
+    /// `refusal` if `condition` holds of `key`, and otherwise the error of the condition: that write would not have happened.
+    pub(crate) async fn refuse_if(&self, key: &Key, condition: &Condition, refusal: ApiError) -> ApiError {
+        self.write_if(key, condition, Vec::new()).await.err().unwrap_or(refusal)
+    }
+
     pub(crate) async fn put(&self, key: Key, value: Bytes) -> Result<Revision, ApiError> {
         let success = vec![Op::Put { key, value, lease: None }];
         Ok(self.write(Txn { success, ..Txn::default() }).await?.revision)

@@ -1,15 +1,21 @@
-//! Confirmation prompts. Only a user at a terminal is asked; a script is never blocked.
+//! Confirms writes that drop a protection. A user at a terminal is asked, and a script needs `--yes`.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
-use super::output;
+use bytes::Bytes;
+use http::response::Parts;
+use http::{Method, StatusCode};
+
+use super::client::{self, ClientArgs};
+use super::{cause, output};
 use crate::error::Failure;
+use crate::model;
 
 /// The `--yes` flag of commands that can drop a route's protection.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct Consent {
-    /// Do not ask before dropping a protection of a route, such as mTLS
+    /// Confirm that a route may lose a protection, such as its password
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
@@ -17,7 +23,69 @@ pub(crate) struct Consent {
 /// The terminal that the user answers on.
 pub(crate) struct Prompt(Box<dyn BufRead>);
 
+/// Whether the user has agreed to a loss of protection, or can be asked.
+pub(crate) struct Confirmation {
+    is_given: bool,
+    prompt: Option<Prompt>,
+}
+
+impl Confirmation {
+    pub(crate) fn can_ask(&self) -> bool {
+        self.prompt.is_some()
+    }
+
+    /// Asks once about `risks`, if there are any and a terminal. Returns whether the user was asked.
+    pub(crate) fn ask(&mut self, risks: &[String]) -> Result<bool, Failure> {
+        let Some(prompt) = self.prompt.take_if(|_| !risks.is_empty()) else { return Ok(false) };
+        prompt.confirm(risks)?;
+        self.is_given = true;
+        Ok(true)
+    }
+
+    /// As [`ClientArgs::send`].
+    pub(crate) async fn send(
+        &mut self,
+        client: &ClientArgs,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Failure> {
+        let (head, body) = self.request(client, method, path, body).await?;
+        if head.status.is_success() { Ok(body) } else { Err(cause::refusal(head.status, &body)) }
+    }
+
+    /// As [`ClientArgs::request`]. It adds `confirm=true` only after the node has asked for it, because nodes up to 0.11.0
+    /// refuse that parameter.
+    pub(crate) async fn request(
+        &mut self,
+        client: &ClientArgs,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<(Parts, Bytes), Failure> {
+        let (head, response) = client.request(method.clone(), path, body.clone()).await?;
+        let error = (head.status == StatusCode::CONFLICT).then(|| client::parse::<model::Error>(&response).ok());
+        let Some(losses) = error.flatten().and_then(|error| error.details.losses) else { return Ok((head, response)) };
+
+        self.ask(&losses)?;
+        if !self.is_given {
+            return Err(unconfirmed(&losses));
+        }
+        let separator = if path.contains('?') { '&' } else { '?' };
+        client.request(method, &format!("{path}{separator}confirm=true"), body).await
+    }
+}
+
+/// The failure of a command that would cause `losses`, and has neither a terminal nor `--yes`.
+pub(crate) fn unconfirmed(losses: &[String]) -> Failure {
+    Failure::Failed(format!("{}\nnothing was changed; add --yes if that is intended", losses.join("\n")))
+}
+
 impl Consent {
+    pub(crate) fn confirmation(self, stdin_is_used: bool) -> Confirmation {
+        Confirmation { is_given: self.yes, prompt: self.prompt(stdin_is_used) }
+    }
+
     /// `None` if nobody is to be asked. If the command has read its document from stdin, the answer comes from the
     /// controlling terminal.
     pub(crate) fn prompt(self, stdin_is_used: bool) -> Option<Prompt> {

@@ -133,7 +133,7 @@ async fn a_write_that_closes_or_opens_covered_routes_names_them_and_asks() -> Re
     roo.pipe("another password", "policy add login --basic-auth-user ann", 0).await?;
     let policy = &roo.json("policy show login --json").await?["policy"];
     ensure!(policy["hosts"] == json!(["*"]) && policy["except"] == json!(["own.test"]), "{policy}");
-    contains(&roo.run("policy rm login", 1).await?, &[opens, "--force"])?;
+    contains(&roo.run("policy rm login", 1).await?, &["route a.test:http would lose basic authentication", "--yes"])?;
     expect(&node, "a.test", 401).await?;
     roo.run("policy add small --hosts * --compress", 0).await?;
     roo.run("policy rm small", 0).await?;
@@ -162,7 +162,7 @@ async fn no_write_leaves_a_policy_with_hosts_but_no_settings() -> Result<()> {
         contains(&refusal, &["but no settings", "roo policy set"])?;
     }
     ensure!(revisions(&node).await? == before);
-    roo.run(&keeping.replace('\'', ""), 0).await?;
+    roo.run(&format!("{} --yes", keeping.replace('\'', "")), 0).await?;
     expect(&node, "a.test", 401).await?;
     let hook = api::send(node.http, api::request(Method::GET, "a.test", "/hook", "")).await?;
     ensure!(hook.status == 200, "{hook:?}");
@@ -208,7 +208,7 @@ async fn a_deny_list_hides_no_warning_and_a_write_reports_a_route_that_admits_no
 
     roo.run("policy add office --allow-client 10.0.0.0/8", 0).await?;
     roo.run("route add b.test:http --respond b --policy office --allow-client 10.1.0.0/16", 0).await?;
-    contains(&roo.run("policy set office allow_clients=10.2.0.0/16", 0).await?, &["b.test:http admits nobody"])
+    contains(&roo.run("policy set office allow_clients=10.2.0.0/16 --yes", 0).await?, &["b.test:http admits nobody"])
 }
 
 #[tokio::test]

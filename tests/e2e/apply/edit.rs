@@ -31,7 +31,9 @@ async fn set_and_unset_change_only_what_they_name() -> Result<()> {
         ensure!(shown().await? == after);
         let unset = roo
             .run(
-                &format!("{noun} unset {name} compress rate_limit.burst headers.response.set.X-A hsts deny_clients"),
+                &format!(
+                    "{noun} unset {name} compress rate_limit.burst headers.response.set.X-A hsts deny_clients --yes"
+                ),
                 0,
             )
             .await?;

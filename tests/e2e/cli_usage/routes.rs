@@ -59,7 +59,7 @@ async fn settings_are_shown_and_a_replacement_names_what_it_dropped() -> Result<
         "changed `to` (was http://127.0.0.1:9)",
         "warning: route m.test:https no longer has client authentication (mTLS",
     ];
-    shell.roo("route add m.test http://127.0.0.1:9/v2").await?.expect(0, &report)?;
+    shell.roo("route add m.test http://127.0.0.1:9/v2 --yes").await?.expect(0, &report)?;
     Ok(())
 }
 
@@ -94,9 +94,9 @@ async fn kv_put_and_txn_warn_of_a_dropped_protection_even_with_json() -> Result<
         json!({ "success": [{ "op": "delete-prefix", "prefix": "com.roo.host:m" }] }).to_string(),
     )?;
     for (line, report) in [
-        (format!("kv put {key} http://127.0.0.1:9 --json"), "no longer has the TLS 1.3 minimum"),
-        ("txn put.json --json".to_owned(), "no longer has the TLS 1.3 minimum"),
-        ("txn sweep.json".to_owned(), "removed route m.test:https (TLS1.3)"),
+        (format!("kv put {key} http://127.0.0.1:9 --json --yes"), "no longer has the TLS 1.3 minimum"),
+        ("txn put.json --json --yes".to_owned(), "no longer has the TLS 1.3 minimum"),
+        ("txn sweep.json --yes".to_owned(), "removed route m.test:https (TLS1.3)"),
         ("txn else.json".to_owned(), ""),
     ] {
         shell.ok("route add m.test 127.0.0.1:9 --min-tls 1.3").await?;

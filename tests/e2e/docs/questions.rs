@@ -68,7 +68,9 @@ async fn no_answer_gives_a_stranger_more_than_it_says() -> Result<()> {
 
             let arguments = command["roo".len()..].replace("localhost:3000", &shop.url());
             let arguments = arguments.replace("localhost:4000", &other.url()).replace("HOST:PORT", &other.url());
-            run_with_password(&node, &roo, &arguments).await?;
+            // A reader at a terminal would confirm that the answer replaces the route's allow list.
+            let consent = if arguments.contains("allow_clients=") { " --yes" } else { "" };
+            run_with_password(&node, &roo, &format!("{arguments}{consent}")).await?;
 
             let expected =
                 Vec::from_iter(answer.contains("opens that path to everybody").then_some("shop.example/webhook"));

@@ -35,7 +35,7 @@ pub async fn get(node: &Node, host: &str, path: &str, headers: &[(&'static str, 
 /// Runs a command that must succeed, and returns all of its output. Spaces separate the arguments.
 pub async fn run(node: &Node, command: &str) -> Result<String> {
     let arguments: Vec<&str> = command.split_whitespace().collect();
-    let output = cli::roo(Some(node), &arguments).await?;
+    let output = cli::confirmed(node, &arguments).await?;
     ensure!(output.status.success(), "{command}: {}", cli::text(&output));
     Ok(cli::text(&output))
 }

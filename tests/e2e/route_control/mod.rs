@@ -1,6 +1,7 @@
 //! Managing routes through the API and the CLI: rules, secrets, named policies, pauses and history.
 
 mod canary;
+mod confirmation;
 mod costs;
 mod fields;
 mod flags;
@@ -39,7 +40,8 @@ async fn secured(context: &Context) -> Result<Node> {
 
 /// Runs the CLI with the words of `line`, and returns all that it printed.
 async fn roo(node: &Node, line: &str, code: i32) -> Result<String> {
-    let output = cli::roo(Some(node), &line.split_whitespace().collect::<Vec<_>>()).await?;
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let output = if code == 0 { cli::confirmed(node, &words).await? } else { cli::roo(Some(node), &words).await? };
     let text = cli::text(&output);
     ensure!(output.status.code() == Some(code), "`roo {line}` exits with {}: {text}", output.status);
     Ok(text)

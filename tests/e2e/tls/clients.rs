@@ -92,7 +92,7 @@ async fn revoked_clients_are_refused_and_logged() -> Result<()> {
     let (is_done, said) = roo(&node, directory, "apply sites.yml --adopt", "index").await?;
     ensure!(is_done && said.len() < 10_000, "{said:.2000}");
     ensure!(is_admitted(&node, directory, "anna").await? && !is_admitted(&node, directory, "bob").await?);
-    let (_, said) = add("--client-ca ca.pem --client-crl crl.der", "index").await?;
+    let (_, said) = add("--client-ca ca.pem --client-crl crl.der --yes", "index").await?;
     ensure!(said.contains("may admit clients that `client_tls.crl` refused"), "{said}");
 
     for (flags, cause) in [

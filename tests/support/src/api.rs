@@ -72,11 +72,19 @@ pub struct Api {
 }
 
 impl Api {
+    /// If the node asks for the confirmation of a write, this gives it.
     pub async fn call(&self, method: Method, path: &str, body: impl Into<Bytes>) -> Result<Answer> {
-        self.call_with(method, path, &[], body).await
+        let body = body.into();
+        let answer = self.call_with(method.clone(), path, &[], body.clone()).await?;
+        if answer.status != StatusCode::CONFLICT || !answer.text().contains("`?confirm=true`") {
+            return Ok(answer);
+        }
+
+        let separator = if path.contains('?') { '&' } else { '?' };
+        self.call_with(method, &format!("{path}{separator}confirm=true"), &[], body).await
     }
 
-    /// As [`call`](Self::call), with headers of its own.
+    /// Sends exactly one request, with headers of its own.
     pub async fn call_with(
         &self,
         method: Method,

@@ -83,9 +83,18 @@ pub fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// What a verb printed that succeeded.
-pub async fn ok(node: &Node, args: &[&str]) -> Result<String> {
+/// As [`roo`]. If the command needs `--yes` to drop a protection, this adds it.
+pub async fn confirmed(node: &Node, args: &[&str]) -> Result<Output> {
     let output = roo(Some(node), args).await?;
+    if text(&output).contains("add --yes if that is intended") {
+        return roo(Some(node), &[args, &["--yes"]].concat()).await;
+    }
+    Ok(output)
+}
+
+/// What a [`confirmed`] command printed that succeeded.
+pub async fn ok(node: &Node, args: &[&str]) -> Result<String> {
+    let output = confirmed(node, args).await?;
     ensure!(output.status.code() == Some(0), "{args:?} exits with {}: {}", output.status, text(&output));
     Ok(String::from_utf8(output.stdout)?)
 }

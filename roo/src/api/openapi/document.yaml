@@ -47,6 +47,7 @@ components:
       in: query
       description: Write only if the last write was at this revision; 0 if the key must not exist.
       schema: {type: integer, minimum: 0}
+    Confirm: {name: confirm, in: query, description: Write although a route would lose a protection., schema: {type: boolean}}
     IfMatch: {name: If-Match, in: header, description: "`*`, or the `ETag` that the key must have.", schema: {type: string}}
     IfNoneMatch: {name: If-None-Match, in: header, description: "`*`, or tags that the key must not have.", schema: {type: string}}
   headers:

@@ -29,6 +29,7 @@ paths:
         - {name: lease, in: query, description: Delete the key when this lease ends., schema: {type: string}}
         - {$ref: Prev}
         - {$ref: PrevRevision}
+        - {$ref: Confirm}
         - {$ref: IfMatch}
         - {$ref: IfNoneMatch}
       requestBody:
@@ -40,7 +41,7 @@ paths:
         "400": [bad-condition, bad-key, bad-lease, bad-origin, bad-query, bad-route]
         "403": [reserved-key]
         "404": [lease-not-found]
-        "409": [feature-level, reserved-host]
+        "409": [feature-level, protection-lost, reserved-host]
         "412": [conflict]
         "504": [answer-dropped, outcome-unknown]
         "507": [disk-full, store-full]
@@ -48,9 +49,9 @@ paths:
       operationId: deleteValue
       summary: delete
       x-access: key
-      parameters: [{$ref: Prev}, {$ref: PrevRevision}, {$ref: IfMatch}]
+      parameters: [{$ref: Prev}, {$ref: PrevRevision}, {$ref: Confirm}, {$ref: IfMatch}]
       responses: {"200": {description: Done., json: {$ref: KeyChanged}}}
-      x-errors: {"400": [bad-condition, bad-key, bad-origin, bad-query], "403": [reserved-key], "404": [not-found], "412": [conflict]}
+      x-errors: {"400": [bad-condition, bad-key, bad-origin, bad-query], "403": [reserved-key], "404": [not-found], "409": [protection-lost], "412": [conflict]}
   /roo/v1/kvs/{prefix}:
     x-aliases: [/roo/v1/kvs, /roo/v1/kvs/]
     parameters: [{$ref: Prefix}]
@@ -91,13 +92,14 @@ paths:
       operationId: transact
       summary: run a transaction
       x-access: key
+      parameters: [{$ref: Confirm}]
       requestBody: {required: true, json: {$ref: Transaction}}
       responses: {"200": {description: The outcome., json: {$ref: TransactionResult}}}
       x-errors:
         "400": [bad-key, bad-lease, bad-origin, bad-route, bad-txn]
         "403": [reserved-key]
         "404": [lease-not-found]
-        "409": [feature-level, reserved-host]
+        "409": [feature-level, protection-lost, reserved-host]
         "504": [answer-dropped, outcome-unknown]
         "507": [disk-full, store-full]
   /roo/v1/leases:

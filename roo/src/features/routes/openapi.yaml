@@ -138,12 +138,12 @@ paths:
       operationId: rollBack
       summary: restore a version, by default the previous one
       x-access: key
-      parameters: [{name: version, in: query, schema: {type: integer}}, {$ref: PrevRevision}]
+      parameters: [{name: version, in: query, schema: {type: integer}}, {$ref: PrevRevision}, {$ref: Confirm}]
       responses: {"200": {description: The version is restored., json: {$ref: RolledBack}}}
       x-errors:
         "400": [bad-origin, bad-query, bad-route]
         "404": [not-found]
-        "409": [feature-level, reserved-host, route-from-labels]
+        "409": [feature-level, protection-lost, reserved-host, route-from-labels]
         "412": [conflict]
   /roo/v1/copy/{rule}:
     parameters: [{$ref: Rule}]
@@ -156,11 +156,12 @@ paths:
         - {name: to, in: query, required: true, description: The new rule., schema: {type: string}}
         - {name: rename, in: query, description: Removes the originals in the same transaction., schema: {type: boolean}}
         - {name: dry_run, in: query, description: Stores nothing., schema: {type: boolean}}
+        - {$ref: Confirm}
       responses: {"200": {description: The routes are copied., json: {$ref: Copied}}}
       x-errors:
         "400": [bad-origin, bad-query, bad-route]
         "404": [not-found]
-        "409": [feature-level, reserved-host, route-from-labels]
+        "409": [feature-level, protection-lost, reserved-host, route-from-labels]
         "412": [conflict]
   /roo/v1/pauses:
     get:
@@ -204,10 +205,10 @@ paths:
       operationId: putPolicy
       summary: write the policy fields of a route document
       x-access: key
-      parameters: [{$ref: PrevRevision}, {$ref: IfMatch}, {$ref: IfNoneMatch}]
+      parameters: [{$ref: PrevRevision}, {$ref: Confirm}, {$ref: IfMatch}, {$ref: IfNoneMatch}]
       requestBody: {required: true, json: {$ref: PolicyDocument}}
       responses: {"200": {description: Done., json: {$ref: PolicyChanged}}}
-      x-errors: {"400": [bad-condition, bad-policy, bad-query], "409": [feature-level], "412": [conflict]}
+      x-errors: {"400": [bad-condition, bad-policy, bad-query], "409": [feature-level, protection-lost], "412": [conflict]}
     delete:
       operationId: deletePolicy
       summary: delete
@@ -216,9 +217,10 @@ paths:
       parameters:
         - {name: force, in: query, description: "Delete it although routes use it, which closes them.", schema: {type: boolean}}
         - {$ref: PrevRevision}
+        - {$ref: Confirm}
         - {$ref: IfMatch}
       responses: {"200": {description: Done., json: {$ref: PolicyChanged}}}
-      x-errors: {"400": [bad-condition, bad-policy, bad-query], "404": [not-found], "409": [policy-in-use], "412": [conflict]}
+      x-errors: {"400": [bad-condition, bad-policy, bad-query], "404": [not-found], "409": [policy-in-use, protection-lost], "412": [conflict]}
 components:
   parameters:
     Rule:

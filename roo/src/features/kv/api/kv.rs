@@ -20,10 +20,11 @@ use crate::api::entry::{entry_headers, revision_header, written_headers};
 use crate::api::query::{LevelName, flag};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights, error, key};
 use crate::features::kv::api::visible::{self, facts};
-use crate::features::routes::api::{RoutesApi, Shared, route_write};
+use crate::features::routes::api::{RoutesApi, Shared, confirmation, route_write};
 use crate::model::OK;
 use crate::model::store::{KeyChanged, KeyPage, Listed};
 use crate::opaque::Opaque;
+use crate::store::keys;
 
 /// Entries on a page, where the caller sets no limit.
 const LIMIT_DEFAULT: usize = roo_kv::PAGE_ENTRIES_MAX;
@@ -35,7 +36,7 @@ pub(crate) struct ReadQuery {
     level: LevelName,
 }
 
-/// `?prev_revision=&lease=&prev=1`. A name that is not known is refused: a condition that is misspelled must not be
+/// `?prev_revision=&lease=&prev=1&confirm=1`. A name that is not known is refused: a condition that is misspelled must not be
 /// left out.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -44,6 +45,8 @@ pub(crate) struct WriteQuery {
     lease: Option<String>,
     #[serde(default, deserialize_with = "flag")]
     prev: bool,
+    #[serde(default, deserialize_with = "flag")]
+    confirm: bool,
 }
 
 /// `?limit=&cursor=&level=&meta=1`.
@@ -137,7 +140,7 @@ async fn write(api: &RoutesApi, rights: &Rights, head: &Parts, body: Body) -> Re
         super::lease::takes(api, rights, lease).await?;
     }
     let put = Op::Put { key: key.clone(), value, lease };
-    let done = conditionally(api, rights, &key, &condition, query.prev, put).await?;
+    let done = conditionally(api, rights, &key, &condition, &query, put).await?;
     Ok(done.respond(api, rights, &key, query.prev, written_headers(done.revision, done.revision)).await)
 }
 
@@ -154,7 +157,7 @@ async fn delete(api: &RoutesApi, rights: &Rights, head: &Parts) -> Result<Respon
     }
     let condition = Condition::of(&head.headers)?.and_previous(query.prev_revision);
     key::writable(&key)?;
-    let done = conditionally(api, rights, &key, &condition, query.prev, Op::Delete { key: key.clone() }).await?;
+    let done = conditionally(api, rights, &key, &condition, &query, Op::Delete { key: key.clone() }).await?;
     if done.result == (OpResult::Delete { existed: false }) {
         return Err(absent(&key, done.revision));
     }
@@ -186,11 +189,19 @@ async fn conditionally(
     rights: &Rights,
     key: &Key,
     condition: &Condition,
-    prev: bool,
+    query: &WriteQuery,
     op: Op,
 ) -> Result<Done, ApiError> {
+    // Boxed, so that it does not enlarge the future of every write.
+    if !query.confirm
+        && key.as_str().starts_with(keys::ROUTE_PREFIX)
+        && let Some(refusal) = Box::pin(confirmation::refusal(api, rights, std::slice::from_ref(&op))).await?
+    {
+        return Err(Box::pin(api.refuse_if(key, condition, refusal)).await);
+    }
+
     let get = Op::Get { key: key.clone() };
-    let mut success = if prev { vec![get.clone(), op] } else { vec![op] };
+    let mut success = if query.prev { vec![get.clone(), op] } else { vec![op] };
     let asked = success.len();
     let routes_before = route_write::table_before(api, &success);
     route_write::attribute(api, rights, "api", &mut success);

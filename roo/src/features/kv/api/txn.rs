@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 
 use axum::Extension;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use roo_kv::{Compare, Expect, Fact, Key, Op, OpResult, Operator, PAGE_ENTRIES_MAX, Revision, Test, Txn};
+use serde::Deserialize;
 
 use super::lease;
 use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, Json, Rights, key};
+use crate::api::query::flag;
+use crate::api::{ApiError, InQuery, Json, Rights, key};
 use crate::features::kv::api::visible::facts;
 use crate::features::routes::api::policies::NewUsers;
-use crate::features::routes::api::{RoutesApi, Shared, route_write};
+use crate::features::routes::api::{RoutesApi, Shared, confirmation, route_write};
 use crate::input::json;
 use crate::model::store::{self, Comparison, Operation, OperationResult, Transaction, TransactionResult};
 
@@ -40,14 +42,23 @@ impl From<store::Operator> for Operator {
     }
 }
 
+/// `?confirm=1`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct RunQuery {
+    #[serde(default, deserialize_with = "flag")]
+    confirm: bool,
+}
+
 /// `POST /roo/v1/txn`.
 pub(crate) async fn run(
     State(api): Shared,
     rights: Rights,
     steps: Option<Extension<Steps>>,
+    query: InQuery<RunQuery>,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = api.transit.receive(body, "a transaction as JSON", BODY_BYTES_MAX).await?;
+    let Query(query) = query?;
     let mut txn = parse(&body)?;
     check(&rights, &txn)?;
     let (mut leases, mut regex_bytes) = (BTreeSet::new(), 0);
@@ -67,11 +78,18 @@ pub(crate) async fn run(
     for id in leases {
         lease::takes(&api, &rights, id).await?;
     }
+
+    let [on_success, on_failure] =
+        if query.confirm { [None, None] } else { empty_unconfirmed_branches(&api, &rights, &mut txn).await? };
     steps.iter().for_each(|steps| steps.begin(&txn));
     let before =
         route_write::table_before(&api, &txn.success).or_else(|| route_write::table_before(&api, &txn.failure));
     let outcome = api.write(attributed(&api, &rights, txn.clone())).await?;
     steps.iter().for_each(|steps| steps.end(outcome.succeeded));
+    if let Some(refusal) = if outcome.succeeded { on_success } else { on_failure } {
+        return Err(refusal);
+    }
+
     let ops = if outcome.succeeded { &txn.success } else { &txn.failure };
     let results = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let written: Vec<&Key> = ops.iter().zip(&outcome.results).filter_map(written_key).collect();
@@ -82,6 +100,25 @@ pub(crate) async fn run(
         true => api.transit.send(response).await,
         false => api.transit.send_written(response, outcome.revision, outcome.succeeded).await,
     })
+}
+
+/// Removes the operations of each branch that would drop a protection, and returns the errors for `success` and `failure`.
+/// The transaction still runs, because only its comparisons can tell whether it takes such a branch.
+async fn empty_unconfirmed_branches(
+    api: &RoutesApi,
+    rights: &Rights,
+    txn: &mut Txn,
+) -> Result<[Option<ApiError>; 2], ApiError> {
+    let mut refusals = [None, None];
+    for (ops, refusal) in [&mut txn.success, &mut txn.failure].into_iter().zip(&mut refusals) {
+        if ops.iter().any(route_write::changes_route) {
+            *refusal = confirmation::refusal(api, rights, ops).await?;
+        }
+        if refusal.is_some() {
+            ops.clear();
+        }
+    }
+    Ok(refusals)
 }
 
 /// `txn` with its author for the route history, if it has room for that.

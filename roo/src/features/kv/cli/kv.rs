@@ -10,7 +10,7 @@ use http::Method;
 use serde_json::json;
 
 use crate::cli::client::ClientArgs;
-use crate::cli::prompt::{Consent, Prompt};
+use crate::cli::prompt::{Confirmation, Consent};
 use crate::cli::response::cells;
 use crate::cli::{output, stdio};
 use crate::error::Failure;
@@ -85,11 +85,11 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
                 "-" => stdio::read_limited(io::stdin().lock(), "a value", roo_kv::VALUE_BYTES_MAX)?,
                 text => text.into(),
             };
-            write(client, key, Some(bytes.into()), options, consent.prompt(value == "-")).await
+            write(client, key, Some(bytes.into()), options, consent.confirmation(value == "-")).await
         }
         Command::Del { key, if_revision, consent } => {
             let options = WriteOptions { if_revision: *if_revision, lease: None };
-            write(client, key, None, options, consent.prompt(false)).await
+            write(client, key, None, options, consent.confirmation(false)).await
         }
         Command::Ls { prefix } => ls(client, prefix).await,
         Command::Watch { prefix, from, prev } => super::watch::run(client, prefix, from.as_deref(), *prev).await,
@@ -124,10 +124,10 @@ async fn write(
     key: &str,
     value: Option<Bytes>,
     options: WriteOptions<'_>,
-    prompt: Option<Prompt>,
+    confirmation: Confirmation,
 ) -> Result<(), Failure> {
     if let Some(rule) = keys::rule_of(key) {
-        return route::write(client, &rule, value, options, prompt).await;
+        return route::write(client, &rule, value, options, confirmation).await;
     }
     let report = match &value {
         _ if client.json => String::new(),
@@ -141,7 +141,7 @@ async fn write(
             format!("{action} key {key} ({})", output::counted(value.len(), "byte"))
         }
     };
-    client.done(&entry::write(client, key, value, options).await?, report)
+    client.done(&entry::write(client, key, value, options, confirmation).await?, report)
 }
 
 async fn ls(client: &ClientArgs, prefix: &str) -> Result<(), Failure> {

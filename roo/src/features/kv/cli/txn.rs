@@ -60,11 +60,10 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
     let on_success = route_changes(client, &branches.success).await?;
     let on_failure = route_changes(client, &branches.failure).await?;
     let risks: Vec<String> = on_success.iter().chain(&on_failure).flat_map(Change::risks).collect();
-    if let Some(prompt) = args.consent.prompt(from_stdin).filter(|_| !risks.is_empty()) {
-        prompt.confirm(&risks)?;
-    }
+    let mut confirmation = args.consent.confirmation(from_stdin);
+    confirmation.ask(&risks)?;
 
-    let body = client.send(Method::POST, "/roo/v1/txn", Bytes::from(document)).await?;
+    let body = confirmation.send(client, Method::POST, "/roo/v1/txn", Bytes::from(document)).await?;
     let TransactionResult { succeeded, revision, results, .. } = client::parse(&body)?;
     if client.json {
         client.done(&body, "")?;

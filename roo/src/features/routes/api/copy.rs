@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::policies::NewUsers;
 use super::routes::rule_in;
-use super::{RoutesApi, Shared, history, route_write};
+use super::{RoutesApi, Shared, confirmation, history, route_write};
 use crate::api::condition::Condition;
 use crate::api::query::flag;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
@@ -24,7 +24,7 @@ use crate::features::routes::{self, Prepared, protections, value};
 use crate::model::OK;
 use crate::store::keys;
 
-/// `?to=&rename=1&dry_run=1`.
+/// `?to=&rename=1&dry_run=1&confirm=1`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CopyQuery {
@@ -33,6 +33,8 @@ pub(super) struct CopyQuery {
     rename: bool,
     #[serde(default, deserialize_with = "flag")]
     dry_run: bool,
+    #[serde(default, deserialize_with = "flag")]
+    confirm: bool,
 }
 
 /// The copy of one rule.
@@ -77,6 +79,14 @@ pub(super) async fn copy(
     warnings.extend(lost_pauses(&before, &copies));
     warnings.extend(lost_exceptions(&before.table, &after.table, &copies));
     if query.rename {
+        let loss = rename_loss(&before, &from);
+        if !query.confirm
+            && !query.dry_run
+            && let Some(refusal) = confirmation::error(Vec::from_iter(loss.clone()))
+        {
+            return Err(refusal);
+        }
+        warnings.extend(loss);
         warnings.extend(rename_warnings(&before, &from));
     }
     warnings.extend(after.opening_warnings(&before.table, &[from, to], is_shown).await);
@@ -199,13 +209,15 @@ fn lost_exceptions(before: &RouteTable, after: &RouteTable, copies: &[RuleCopy])
     warnings
 }
 
+fn rename_loss(before: &routes::State, from: &RuleKey) -> Option<String> {
+    let is_protected = before.table.document(from).is_some_and(RouteDocument::is_protected);
+    (is_protected && may_have_wider_route(before, from))
+        .then(|| format!("if a wider route takes the requests for {from}, they lose this route's protection"))
+}
+
 /// What stays behind at the old name.
 fn rename_warnings(before: &routes::State, from: &RuleKey) -> Vec<String> {
     let mut warnings = Vec::new();
-    if before.table.document(from).is_some_and(RouteDocument::is_protected) && may_have_wider_route(before, from) {
-        warnings.push(format!("if a wider route takes the requests for {from}, they lose this route's protection"));
-    }
-
     let host = &from.origin.host;
     if from.is_root() && before.domains.count(host) > 0 {
         warnings.push(format!("the customer domains of {host} are not moved; add them again with `roo domain add`"));

@@ -10,9 +10,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::routes::rule_in;
-use super::{RoutesApi, Shared, route_write};
+use super::{RoutesApi, Shared, confirmation, route_write};
 use crate::api::condition::Condition;
 use crate::api::entry::revision_header;
+use crate::api::query::flag;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::history::{self, History, Version};
 use crate::features::routes::model::{self as routes, RolledBack};
@@ -29,12 +30,14 @@ pub(crate) struct RecentQuery {
     limit: Option<usize>,
 }
 
-/// `?version=&prev_revision=`.
+/// `?version=&prev_revision=&confirm=1`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RollbackQuery {
     version: Option<u64>,
     prev_revision: Option<u64>,
+    #[serde(default, deserialize_with = "flag")]
+    confirm: bool,
 }
 
 /// `GET /roo/v1/history`: the latest changes of all routes that the caller may read, newest first.
@@ -113,6 +116,12 @@ pub(crate) async fn rollback(
     route_write::attribute(&api, &rights, "rollback", &mut success);
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
     let condition = Condition::default().and_previous(query.prev_revision.or(Some(seen.0)));
+    if !query.confirm
+        && let Some(refusal) = confirmation::refusal(&api, &rights, &success).await?
+    {
+        return Err(api.refuse_if(&key, &condition, refusal).await);
+    }
+
     let before = route_write::table_before(&api, &success);
     let outcome = api.write_if(&key, &condition, success).await?;
 

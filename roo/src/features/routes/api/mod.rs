@@ -1,6 +1,7 @@
 //! The API handlers.
 
 pub(crate) mod apply;
+pub(crate) mod confirmation;
 mod copy;
 pub(crate) mod fields;
 pub(crate) mod history;

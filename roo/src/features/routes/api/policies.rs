@@ -10,7 +10,7 @@ use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{RouteDocument, RouteTable, RuleKey};
 use serde::Deserialize;
 
-use super::{RoutesApi, Shared, route_write};
+use super::{RoutesApi, Shared, confirmation, route_write};
 use crate::api::condition::Condition;
 use crate::api::entry::{revision_header, written_headers};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights, query};
@@ -26,13 +26,15 @@ use crate::store::keys;
 /// The most routes that an error message names.
 const NAMED_MAX: usize = 10;
 
-/// `?prev_revision=&force=1`.
+/// `?prev_revision=&force=1&confirm=1`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WriteQuery {
     prev_revision: Option<u64>,
     #[serde(default, deserialize_with = "query::flag")]
     force: bool,
+    #[serde(default, deserialize_with = "query::flag")]
+    confirm: bool,
 }
 
 /// `GET /roo/v1/policies`.
@@ -70,8 +72,15 @@ pub(crate) async fn put(
     rights.check_write(key.as_str())?;
     let Query(query) = query?;
     let policy = checked(&api, &rights, &name, &body).await?;
-    let (ops, before) = (value::policy_ops(&api.vault, &name, Some(&policy))?, api.routes.state());
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
+    if !query.confirm
+        && let Some(refusal) = confirmation::policy_refusal(&api, &name, Some(&policy), &rights).await?
+    {
+        return Err(api.refuse_if(&key, &condition, refusal).await);
+    }
+
+    let ops = value::policy_ops(&api.vault, &name, Some(&policy))?;
+    let before = api.routes.state();
     let revision = api.write_if(&key, &condition, ops).await?.revision;
     let state = api.routes.state_after(&key, revision).await;
     Ok((written_headers(revision, revision), Json(written(&before, &state, &rights, &name, revision).await)))
@@ -126,6 +135,13 @@ pub(crate) async fn remove(
         return Err(in_use(&name, users.len(), readable_rules(&rights, &users)));
     }
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
+    if !query.confirm
+        && !query.force
+        && let Some(refusal) = confirmation::policy_refusal(&api, &name, None, &rights).await?
+    {
+        return Err(api.refuse_if(&key, &condition, refusal).await);
+    }
+
     let ops = value::policy_ops(&api.vault, &name, None)?;
     let TxnOutcome { revision, results, .. } = api.write_if(&key, &condition, ops).await?;
     if !results.contains(&OpResult::Delete { existed: true }) {

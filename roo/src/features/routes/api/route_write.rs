@@ -95,7 +95,7 @@ pub(crate) fn attribute(api: &RoutesApi, rights: &Rights, via: &str, ops: &mut V
     }
 }
 
-fn changes_route(op: &Op) -> bool {
+pub(crate) fn changes_route(op: &Op) -> bool {
     match op {
         Op::Put { key, .. } | Op::Delete { key } => key.as_str().starts_with(keys::ROUTE_PREFIX),
         Op::DeletePrefix { prefix } => prefix.starts_with(keys::ROUTE_PREFIX),

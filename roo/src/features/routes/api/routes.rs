@@ -4,12 +4,13 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderName;
 use roo_proxy::policy::PolicyName;
-use roo_proxy::{RuleKey, Scheme};
+use roo_proxy::{RouteDocument, RuleKey, Scheme};
 use serde::Deserialize;
 
-use super::{Shared, history, route_write};
+use super::{Shared, confirmation, history, route_write};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::apply::diff;
+use crate::features::routes::apply::loss::EntryLoss;
 use crate::features::routes::host_policies::{self, Effect};
 use crate::features::routes::model::{RouteDetails, Validation};
 use crate::features::routes::protections::{self, Loss};
@@ -83,6 +84,11 @@ pub(crate) async fn validate(
     let policy = |name: &PolicyName| state.policy(name).filter(|_| rights.may_read(keys::policy(name).as_str()));
     let weakens = stored.map(|stored| protections::weakened_route(stored, &route, policy));
     let mut weakens: Vec<_> = weakens.iter().flatten().map(ToString::to_string).collect();
+    for phrase in served_losses(&state, &rights, &rule, &route) {
+        if !weakens.contains(&phrase) {
+            weakens.push(phrase);
+        }
+    }
     let files = route_write::files_warning(&api.control, &rule, Some(&route)).await;
 
     let before = state.table.clone();
@@ -101,6 +107,27 @@ pub(crate) async fn validate(
     let rule = rule.to_string();
     let key = key.to_string();
     Ok(Json(Validation { ok: OK, rule, key, route: document, loses, weakens, closes, changes, warnings }))
+}
+
+/// What a write of `route` would have to confirm, as phrases that continue a sentence about that route.
+fn served_losses(
+    state: &crate::features::routes::State,
+    rights: &Rights,
+    rule: &RuleKey,
+    route: &RouteDocument,
+) -> Vec<String> {
+    let changes = confirmation::Changes::from([(rule.clone(), Some(route.clone()))]);
+    let phrase = |loss| match loss {
+        EntryLoss::Route(own, effect) if rights.may_read(keys::rule(&own).as_str()) => {
+            if own == *rule {
+                effect.to_string()
+            } else {
+                format!("affects the route {own}, which {effect}")
+            }
+        }
+        _ => "drops a protection that this token may not read".to_owned(),
+    };
+    confirmation::route_losses(state, &changes).into_iter().map(phrase).collect()
 }
 
 /// The rule in the path of a call. Without a scheme it is https.

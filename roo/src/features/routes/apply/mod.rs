@@ -9,9 +9,9 @@ pub(crate) mod desired;
 pub(crate) mod diff;
 mod export;
 pub(crate) mod follow;
-mod loss;
+pub(super) mod loss;
 pub(crate) mod model;
-mod numbered;
+pub(super) mod numbered;
 mod plan;
 mod write;
 

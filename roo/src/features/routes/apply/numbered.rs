@@ -45,7 +45,7 @@ pub(super) fn losses(before: &Rules, after: &Rules) -> Option<Vec<EntryLoss>> {
 }
 
 /// The loss if no rule takes the place of this one.
-pub(super) fn removed(rule: &RuleKey, document: &Value) -> Option<EntryLoss> {
+pub(crate) fn removed(rule: &RuleKey, document: &Value) -> Option<EntryLoss> {
     let protections = Protections(document).names().join(", ");
     (!protections.is_empty()).then(|| EntryLoss::Removed(rule.clone(), protections))
 }

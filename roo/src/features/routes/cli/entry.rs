@@ -10,6 +10,7 @@ use http::{Method, StatusCode};
 
 use crate::cli::cause;
 use crate::cli::client::{ClientArgs, escape};
+use crate::cli::prompt::Confirmation;
 use crate::error::Failure;
 use crate::model::store::{KeyPage, Listed};
 
@@ -53,14 +54,15 @@ pub(crate) async fn write(
     key: &str,
     value: Option<Bytes>,
     options: WriteOptions<'_>,
+    mut confirmation: Confirmation,
 ) -> Result<Bytes, Failure> {
     let condition = options.if_revision.map(|revision| format!("prev_revision={revision}"));
     let lease = options.lease.map(|id| format!("lease={}", escape(id)));
     let query: Vec<String> = condition.into_iter().chain(lease).collect();
     let path = if query.is_empty() { path(key) } else { format!("{}?{}", path(key), query.join("&")) };
     match value {
-        Some(value) => client.send(Method::PUT, &path, value).await,
-        None => client.send(Method::DELETE, &path, Bytes::new()).await,
+        Some(value) => confirmation.send(client, Method::PUT, &path, value).await,
+        None => confirmation.send(client, Method::DELETE, &path, Bytes::new()).await,
     }
 }
 

@@ -83,25 +83,15 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
 }
 
 async fn remove(client: &ClientArgs, name: &str, force: bool, consent: Consent) -> Result<(), Failure> {
-    let prompt = consent.prompt(false);
-    let needs_consent = prompt.is_some() || !force && !consent.yes;
+    let mut confirmation = consent.confirmation(false);
     let may_cover = |it: &Policy| it.used_by > 0 && it.policy.as_ref().is_none_or(|it| !it["hosts"].is_null());
-    if needs_consent && stored(client, name).await?.as_ref().is_some_and(may_cover) {
+    if confirmation.can_ask() && stored(client, name).await?.as_ref().is_some_and(may_cover) {
         // For the routes that it covers, a policy without settings is the same as none.
-        let risks = dry_run::policy_risks(client, name, "{}").await?;
-        match prompt {
-            _ if risks.is_empty() => {}
-            Some(prompt) => prompt.confirm(&risks)?,
-            None => {
-                risks.iter().for_each(output::warn);
-                let fix = "nothing was changed; --force removes it anyway";
-                return Err(Failure::Failed(format!(
-                    "the policy `{name}` is used by the routes that it covers; {fix}"
-                )));
-            }
-        }
+        confirmation.ask(&dry_run::policy_risks(client, name, "{}").await?)?;
     }
-    let response = client.send(Method::DELETE, &format!("{}?force={force}", path(name)), Bytes::new()).await?;
+
+    let path = format!("{}?force={force}", path(name));
+    let response = confirmation.send(client, Method::DELETE, &path, Bytes::new()).await?;
     client.done(&response, format_args!("removed policy {name}"))?;
     print_warnings(&response);
     Ok(())
@@ -148,18 +138,18 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
 
     let mut path = path(name);
     let stdin_is_used = args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-");
-    if let Some(prompt) = args.consent.prompt(stdin_is_used) {
+    let mut confirmation = args.consent.confirmation(stdin_is_used);
+    if confirmation.can_ask() {
         let risks = match old.has_hosts() || new.as_ref().is_some_and(Document::has_hosts) {
             true => dry_run::policy_risks(client, name, &value).await?,
             false => lost.iter().map(|lost| format!("policy {name} {lost}")).collect(),
         };
-        if !risks.is_empty() {
-            prompt.confirm(&risks)?;
+        if confirmation.ask(&risks)? {
             path = format!("{path}?prev_revision={}", stored.as_ref().map_or(0, |stored| stored.revision));
         }
     }
 
-    let response = client.send(Method::PUT, &path, value.into()).await?;
+    let response = confirmation.send(client, Method::PUT, &path, value.into()).await?;
     let PolicyChanged { used_by: routes, .. } = client::parse(&response)?;
     let action = if stored.is_some() { "replaced" } else { "added" };
     client.done(&response, format_args!("{action} policy {name} (used by {})", output::counted(routes, "route")))?;

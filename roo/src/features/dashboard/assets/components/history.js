@@ -78,7 +78,8 @@ async function confirmRestore({ rule, version, route }, current) {
     action: "Restore",
     fields: () => [h("p", `This changes ${rule} on all nodes at once.`), diff(current?.route, route)],
     submit: async () => {
-      await call("POST", url`/roo/v1/rollback/${rule}?version=${version}&prev_revision=${current?.revision ?? 0}`);
+      const path = url`/roo/v1/rollback/${rule}?version=${version}&prev_revision=${current?.revision ?? 0}`;
+      await call("POST", effects.weakens.length ? `${path}&confirm=true` : path);
       showToast("ok", `Restored version ${version} of ${rule}`);
     },
   });

@@ -30,8 +30,10 @@ export function openRouteCopy(rule, action) {
 
   /** @param {boolean} isDryRun @returns {Promise<Copied>} */
   async function send(isDryRun) {
-    return (await call("POST", url`/roo/v1/copy/${rule}?to=${name.trim()}&rename=${isRename}&dry_run=${isDryRun}`))
-      .data;
+    const path = url`/roo/v1/copy/${rule}?to=${name.trim()}&rename=${isRename}&dry_run=${isDryRun}`;
+    // The user has reviewed the dry run's warnings.
+    const isConfirmed = !isDryRun && isRename && Boolean(preview?.warnings.length);
+    return (await call("POST", isConfirmed ? `${path}&confirm=true` : path)).data;
   }
 
   async function submit() {

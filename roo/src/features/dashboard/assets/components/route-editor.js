@@ -12,11 +12,12 @@ function transportOf(rule) {
   return scheme === "tcp" || scheme === "udp" ? scheme : "http";
 }
 
-/** @param {string} rule @param {unknown} body @param {Api.RouteDetails} [route] */
-async function write(rule, body, route) {
+/** @param {string} rule @param {unknown} body @param {boolean} isConfirmed @param {Api.RouteDetails} [route] */
+async function write(rule, body, isConfirmed, route) {
   const path = url`/roo/v1/kv/${ROUTE_PREFIX + rule}`;
   // The condition keeps this from overwriting what somebody else wrote.
   const query = new URLSearchParams({ prev_revision: String(route?.revision ?? 0) });
+  if (isConfirmed) query.set("confirm", "true");
   try {
     // A write without the lease would make the route permanent.
     const lease = route && (await call("GET", path)).headers.get("X-Roo-Lease");
@@ -44,6 +45,6 @@ export function openRouteEditor(route) {
     has: (field, rule) => field.transports.includes(transportOf(rule)),
     destination: (rule) => (transportOf(rule) === "http" ? "http://web:80" : `${transportOf(rule)}://db:5432`),
     note: set && `This route belongs to the set \`${set}\`. Change its file too, or the next apply reverts this.`,
-    write: (rule, body) => write(rule, body, route),
+    write: (rule, body, isConfirmed) => write(rule, body, isConfirmed, route),
   });
 }

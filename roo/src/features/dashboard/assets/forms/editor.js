@@ -22,7 +22,7 @@ import { effectNotices } from "./review.js";
  * @property {(field: Api.Field, name: string) => boolean} has whether it can have a field
  * @property {(name: string) => string} [destination] an example
  * @property {string} [note] shown before a change is saved
- * @property {(name: string, document: unknown) => Promise<void>} write
+ * @property {(name: string, document: unknown, isConfirmed: boolean) => Promise<void>} write
  */
 
 const TYPING_MS = 300;
@@ -142,13 +142,15 @@ class Editor {
       this.edits += 1;
       const result = await this.validate(true);
       if (!result) return false;
-      if (this.subject.stored || result.warnings.length) {
+      // If the name of a new route is taken, the write says so, and replaces nothing.
+      const weakensOthers = result.weakens.length > 0 && result.changes.every(({ from }) => from === null);
+      if (this.subject.stored || result.warnings.length || weakensOthers) {
         [this.isReviewing, this.isAgreed] = [true, false];
         return false;
       }
     }
     const { rule, name = "" } = this.result ?? {};
-    return this.subject.write(rule ?? name, this.document());
+    return this.subject.write(rule ?? name, this.document(), this.isReviewing && this.isAgreed);
   }
 
   /** @param {Api.DryRun} result */

@@ -45,7 +45,10 @@ export async function removalEffects(path, bare) {
   return { ...NO_EFFECTS, weakens: weakens.filter((item) => !closes.includes(item)) };
 }
 
-/** @param {string} noun @param {Effects} effects @param {Parameters<typeof openForm>[0] & {action: string}} form */
+/**
+ * The form cannot be submitted without consent to `effects`, so its `submit` may send `confirm=true`.
+ * @param {string} noun @param {Effects} effects @param {Parameters<typeof openForm>[0] & {action: string}} form
+ */
 export function openReviewedForm(noun, effects, form) {
   const consent = { isAgreed: false };
   openForm({ ...form, fields: () => [form.fields(), effectNotices(effects, noun, form.action, consent)].flat() });

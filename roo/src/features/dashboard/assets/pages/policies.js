@@ -36,12 +36,12 @@ function openPolicyEditor(stored) {
     dryRun: (name) => url`/roo/v1/validate-policy/${name}`,
     has: (field) => field.in_policy,
     note: stored?.used_by ? `This changes ${counted(stored.used_by, "route")} at once.` : undefined,
-    write: async (name, body) => {
-      await call("PUT", url`/roo/v1/policies/${name}?prev_revision=${stored?.revision ?? 0}`, { body }).catch(
-        (error) => {
-          throw explainConflict(error, "policy", !stored);
-        },
-      );
+    write: async (name, body, isConfirmed) => {
+      const query = new URLSearchParams({ prev_revision: String(stored?.revision ?? 0) });
+      if (isConfirmed) query.set("confirm", "true");
+      await call("PUT", `${url`/roo/v1/policies/${name}`}?${query}`, { body }).catch((error) => {
+        throw explainConflict(error, "policy", !stored);
+      });
       showToast("ok", `${stored ? "Saved" : "Added"} the policy ${name}`);
       location.hash = href("policies", name);
     },
@@ -60,7 +60,7 @@ async function confirmRemove({ name, revision, used_by, routes = [] }) {
     isDestructive: true,
     fields: () => h("p", `${effect} Its settings and secrets cannot be restored.`),
     submit: async () => {
-      await call("DELETE", url`/roo/v1/policies/${name}?prev_revision=${revision}`);
+      await call("DELETE", url`/roo/v1/policies/${name}?prev_revision=${revision}&confirm=true`);
       showToast("ok", `Removed the policy ${name}`);
       location.hash = href("policies");
     },

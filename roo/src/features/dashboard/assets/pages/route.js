@@ -203,7 +203,7 @@ async function confirmRemove({ rule, revision, route }) {
         "All nodes stop serving this route at once, and a wider route may take its requests. You can restore it from its history.",
       ),
     submit: async () => {
-      await call("DELETE", url`/roo/v1/kv/${ROUTE_PREFIX + rule}?prev_revision=${revision}`);
+      await call("DELETE", url`/roo/v1/kv/${ROUTE_PREFIX + rule}?prev_revision=${revision}&confirm=true`);
       showToast("ok", `Removed ${rule}`, ["Undo", undo]);
       location.hash = href("routes");
     },

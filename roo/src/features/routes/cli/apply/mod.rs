@@ -15,7 +15,7 @@ use roo_docker::{EntryPoints, Import};
 use self::import::{ImportArgs, Proxy};
 use self::report::Report;
 use crate::cli::client::{self, ClientArgs};
-use crate::cli::prompt::Consent;
+use crate::cli::prompt::{self, Consent};
 use crate::cli::response::{self, Response};
 use crate::cli::{cause, output, stdio};
 use crate::error::Failure;
@@ -199,10 +199,7 @@ async fn send(
                 request.confirmed = losses;
             }
             (_, Some(losses), None) => {
-                return Err(Failure::Failed(format!(
-                    "{}\nnothing was changed; add --yes if that is intended",
-                    losses.join("\n")
-                )));
+                return Err(prompt::unconfirmed(&losses));
             }
             _ => return Err(cause::refusal(head.status, &body)),
         }

@@ -62,9 +62,10 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
     if rule.name.is_none() && !args.consent.yes {
         keep_main_route(client, &rule, &value).await?;
     }
-    let prompt =
-        args.consent.prompt(args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-"));
-    super::write(client, &rule, Some(value.into()), WriteOptions::default(), prompt).await
+    let confirmation = args
+        .consent
+        .confirmation(args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-"));
+    super::write(client, &rule, Some(value.into()), WriteOptions::default(), confirmation).await
 }
 
 /// A weight or a condition with other destinations is meant for a rule beside the main one, which needs a name.

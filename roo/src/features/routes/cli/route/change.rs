@@ -6,7 +6,7 @@ use roo_proxy::{RouteDocument, RouteError, RuleKey};
 use super::document::Document;
 use super::not_found;
 use crate::cli::client::ClientArgs;
-use crate::cli::prompt::Prompt;
+use crate::cli::prompt::Confirmation;
 use crate::cli::{output, stdio};
 use crate::error::Failure;
 use crate::features::routes::apply::model::EntryKind;
@@ -23,7 +23,7 @@ pub(crate) async fn write(
     rule: &RuleKey,
     value: Option<Bytes>,
     mut options: WriteOptions<'_>,
-    prompt: Option<Prompt>,
+    mut confirmation: Confirmation,
 ) -> Result<(), Failure> {
     let value = value.map(|value| Bytes::from(stdio::as_utf8(value.into())));
     let value = value.map(|value| shown::document(EntryKind::Route, &value).map_or(value, Bytes::from));
@@ -37,18 +37,17 @@ pub(crate) async fn write(
 
     let change = Change::new(rule, &previous, value.as_deref());
     let mut risks = change.risks();
-    if let (Some(_), Some(value)) = (&prompt, &value) {
+    if let Some(value) = value.as_ref().filter(|_| confirmation.can_ask()) {
         risks.extend(dry_run::route_conflict(client, rule, value).await);
     }
-    if let Some(prompt) = prompt.filter(|_| !risks.is_empty()) {
-        prompt.confirm(&risks)?;
+    if confirmation.ask(&risks)? {
         // The user agreed to replace this revision, not one that was written while the prompt was open.
         if let Previous::Present { revision, .. } = previous {
             options.if_revision = options.if_revision.or(revision);
         }
     }
 
-    let response = entry::write(client, key.as_str(), value, options).await?;
+    let response = entry::write(client, key.as_str(), value, options, confirmation).await?;
     client.done(&response, "")?;
     change.report(client);
     print_warnings(&response);

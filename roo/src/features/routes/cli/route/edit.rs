@@ -264,7 +264,8 @@ async fn edit(
         }
 
         let lost = old.protections_lost_in(&new);
-        if let Some(prompt) = consent.prompt(user.is_some()) {
+        let mut confirmation = consent.confirmation(user.is_some());
+        if confirmation.can_ask() {
             let mut risks: Vec<_> = lost.iter().map(|lost| format!("{target} {lost}")).collect();
             match target {
                 Target::Route(rule) => risks.extend(dry_run::route_conflict(client, rule, body.as_bytes()).await),
@@ -273,12 +274,11 @@ async fn edit(
                 }
                 Target::Policy(_) => {}
             }
-            if !risks.is_empty() {
-                prompt.confirm(&risks)?;
-            }
+            confirmation.ask(&risks)?;
         }
 
-        let (head, response) = client.request(Method::PUT, &format!("{}?{query}", target.path()), body.into()).await?;
+        let path = format!("{}?{query}", target.path());
+        let (head, response) = confirmation.request(client, Method::PUT, &path, body.into()).await?;
         if head.status == StatusCode::PRECONDITION_FAILED {
             tokio::time::sleep(Duration::from_millis(fastrand::u64(10..200))).await;
             continue;

@@ -69,15 +69,15 @@ pub(super) async fn rollback(client: &ClientArgs, args: &RollbackArgs) -> Result
 
     let mut number = args.number;
     let mut seen = None;
-    if let Some(prompt) = args.consent.prompt(false) {
+    let mut confirmation = args.consent.confirmation(false);
+    if confirmation.can_ask() {
         let versions = versions(client, &rule).await?;
         let wanted = match number {
             Some(number) => versions.iter().find(|version| version.version == number),
             None => versions.get(1),
         };
         let risks = wanted.map(|version| change(version).risks()).unwrap_or_default();
-        if !risks.is_empty() {
-            prompt.confirm(&risks)?;
+        if confirmation.ask(&risks)? {
             // The user agreed to this change, not to another that a write in the meantime would make of it.
             number = wanted.map(|version| version.version);
             seen = if let Previous::Present { revision, .. } = &current { *revision } else { None };
@@ -87,7 +87,7 @@ pub(super) async fn rollback(client: &ClientArgs, args: &RollbackArgs) -> Result
     let query = [("version", number), ("prev_revision", seen)];
     let query: Vec<String> = query.iter().filter_map(|(name, value)| Some(format!("{name}={}", (*value)?))).collect();
     let path = format!("/roo/v1/rollback/{}?{}", escape(&rule.to_string()), query.join("&"));
-    let response = client.send(Method::POST, &path, Bytes::new()).await?;
+    let response = confirmation.send(client, Method::POST, &path, Bytes::new()).await?;
 
     let RolledBack { restored, .. } = client::parse(&response)?;
     client.done(&response, format_args!("rolled route {rule} back to version {}", restored.version))?;

@@ -103,7 +103,7 @@ pub(crate) async fn run<T: DeserializeOwned>(
         Command::History(args) => history::list(client, args).await,
         Command::Rollback(args) => history::rollback(client, args).await,
         Command::Rm { rule, consent } => {
-            write(client, &parse_rule(rule)?, None, WriteOptions::default(), consent.prompt(false)).await
+            write(client, &parse_rule(rule)?, None, WriteOptions::default(), consent.confirmation(false)).await
         }
     }
 }
