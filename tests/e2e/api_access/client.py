@@ -114,7 +114,8 @@ class Api:
         exchange = Exchange(self.address, "POST", "/roo/v1/session", csrf, {"token": token})
         assert exchange.status == 200, exchange.text()
         exchange.close()
-        return {"Cookie": exchange.response.getheader("set-cookie").partition(";")[0], **csrf}
+        secret = exchange.response.getheader("x-roo-csrf")
+        return {"Cookie": exchange.response.getheader("set-cookie").partition(";")[0], "X-Roo-CSRF": secret}
 
     def set_lock(self, is_locked):
         self.call("PUT" if is_locked else "DELETE", "/roo/v1/api-lock")

@@ -117,7 +117,7 @@ class Matrix:
         target = f"{path.replace('{instance}', 'bank')}?{row.query}".rstrip("?")
         headers = {**headers, **(HANDSHAKE if row.is_socket else {})}
         if path == "/roo/v1/session":
-            headers["X-Roo-CSRF"] = "1"
+            headers.setdefault("X-Roo-CSRF", "1")
         return Exchange(self.api.address, method, target, headers, row.body)
 
     def check_table(self):

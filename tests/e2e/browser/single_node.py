@@ -191,6 +191,9 @@ def a_heap_profile_is_drawn_as_a_flame_graph(page):
     narrowest.dispatch_event("click")
     assert graph.locator(".selected").bounding_box()["width"] == graph.bounding_box()["width"]
     expect(card(page, "Top functions").locator("tbody tr").first).to_contain_text("iB")
+    with page.expect_download() as download:
+        button(page, "Download pprof").click()
+    assert download.value.path().read_bytes().startswith(b"\x1f\x8b"), "the profile is not gzip"
 
 
 def live_requests_and_top_clients_are_shown(page):

@@ -78,8 +78,22 @@ async fn with_a_secret_a_browser_logs_in_to_write() -> Result<()> {
     ensure!(login.header("set-cookie").ends_with("HttpOnly; SameSite=Strict"), "{login:?}");
     let cookie = cookie_of(&login)?;
     let write = async |headers: Headers<'_>| browse(&node, Method::PUT, host, "/roo/v1/kv/a", headers, "1").await;
-    has_status(&write(&[CSRF, origin, ("cookie", cookie.as_str())]).await?, 200)?;
-    is_refused(&write(&[origin, ("cookie", cookie.as_str())]).await?, 403, "csrf")?;
+    let secret = ("x-roo-csrf", login.header("x-roo-csrf"));
+    has_status(&write(&[secret, origin, ("cookie", cookie.as_str())]).await?, 200)?;
+
+    // A server on another port of the host receives the cookie, but not the secret.
+    let stranger = crate::support::api::Api { token: None, ..node.api.clone() };
+    for headers in [&[("cookie", cookie.as_str())][..], &[("cookie", cookie.as_str()), CSRF], &[secret]] {
+        for (method, path) in [(Method::GET, "/roo/v1/tokens"), (Method::PUT, "/roo/v1/kv/a")] {
+            is_refused(&stranger.call_with(method, path, headers, "").await?, 401, "token-needed")?;
+        }
+    }
+
+    // A login at another node's port of the same host replaces the cookie, and must not end the first page's session.
+    let again = browse(&node, Method::POST, host, SESSION, &[CSRF, origin, ("cookie", &cookie)], &credentials).await?;
+    has_status(&write(&[secret, origin, ("cookie", &cookie_of(&again)?)]).await?, 200)?;
+    let other = browse(&node, Method::POST, host, SESSION, &[CSRF, origin], &credentials).await?;
+    ensure!(other.header("x-roo-csrf") != secret.1, "two browsers share a secret");
 
     // The cookie has crossed the network unencrypted, so it does not open the dashboard host.
     let replayed = Visitor { cookie: format!("__Host-{cookie}"), ..visitor };

@@ -6,7 +6,7 @@ use axum::http::header::{ACCEPT_LANGUAGE, HOST, ORIGIN, UPGRADE, USER_AGENT};
 use axum::http::{HeaderMap, HeaderName};
 
 /// The dashboard sends this header. Another origin would need a CORS preflight for it, which the API never grants.
-const CSRF: HeaderName = HeaderName::from_static("x-roo-csrf");
+pub(super) const CSRF: HeaderName = HeaderName::from_static("x-roo-csrf");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_USER: HeaderName = HeaderName::from_static("sec-fetch-user");

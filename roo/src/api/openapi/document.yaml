@@ -38,7 +38,7 @@ components:
       type: apiKey
       in: cookie
       name: __Host-roo-session
-      description: A dashboard session; the name is `roo-session` over plain HTTP. Writes also need the header `X-Roo-CSRF`.
+      description: A dashboard session; the name is `roo-session` over plain HTTP. Writes also need the header `X-Roo-CSRF`, and on the API port all calls do.
   parameters:
     Limit: {name: limit, in: query, description: The most items to return., schema: {type: integer, minimum: 1}}
     Cursor: {name: cursor, in: query, description: The cursor of the previous page., schema: {type: string}}

@@ -1,5 +1,5 @@
 title: Access
-intro: A session's writes, its login and its logout need the header `X-Roo-CSRF`.
+intro: A session's writes, its login and its logout need the header `X-Roo-CSRF`. On the API port, every call of a session needs the value that the login has returned in that header.
 paths:
   /roo/v1/api-lock:
     put:
@@ -49,7 +49,7 @@ paths:
       x-access: open
       parameters: [{$ref: Csrf}]
       requestBody: {required: true, json: {$ref: Login, examples: [{token: …}]}}
-      responses: {"200": {description: The new session., headers: {Set-Cookie: {schema: {type: string}}}, json: {$ref: Caller}}}
+      responses: {"200": {description: The new session., headers: {Set-Cookie: {schema: {type: string}}, X-Roo-CSRF: {description: "The session's secret, on the API port.", schema: {type: string}}}, json: {$ref: Caller}}}
       x-errors: {"400": [bad-body], "403": [csrf, wrong-token], "429": [too-many-logins]}
     delete:
       operationId: logOut
@@ -126,4 +126,4 @@ paths:
       x-errors: {"400": [bad-key]}
 components:
   parameters:
-    Csrf: {name: X-Roo-CSRF, in: header, required: true, description: Any value., schema: {type: string}}
+    Csrf: {name: X-Roo-CSRF, in: header, required: true, description: "The session's secret if it has one, and otherwise any value.", schema: {type: string}}

@@ -56,10 +56,13 @@ pub(super) async fn log_in(State(api): Shared, Extension(caller): Extension<Call
             Ok(None) => return audited(api, client, request, None, async { Err(ApiError::wrong_token()) }).await,
             Err(wait) => return too_many(wait).into_response(),
         };
-        let session = Arc::new(Session::new(&token));
-        let cookie = session.set_cookie(api, client);
+        let session = match Session::new(api, client, request.headers(), &token) {
+            Ok(session) => Arc::new(session),
+            Err(error) => return error.into_response(),
+        };
+        let headers = session.headers(api, client);
         let rights = Rights { session: Some(session), ..rights };
-        let respond = async { Ok((cookie?, describe(api, &rights)).into_response()) };
+        let respond = async { Ok((headers?, describe(api, &rights)).into_response()) };
         audited(api, client, request, Some(&rights), respond).await
     };
     read_timeout::in_time(request, handler).await

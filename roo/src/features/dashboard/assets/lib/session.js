@@ -1,6 +1,6 @@
 // Who is logged in, and what they may do. The API enforces the rights; this only decides which controls to offer.
 
-import { call, ROUTE_PREFIX } from "./api.js";
+import { call, keepSessionSecret, ROUTE_PREFIX } from "./api.js";
 import { refresh, use } from "./resources.js";
 
 const PATH = "/roo/v1/session";
@@ -32,7 +32,7 @@ export function useSession() {
 
 /** @param {string} token */
 export async function logIn(token) {
-  await call("POST", PATH, { body: { token } });
+  keepSessionSecret((await call("POST", PATH, { body: { token } })).headers);
   await refresh();
   dismissLogin();
 }

@@ -2,6 +2,7 @@
 
 import { button, card, empty, loaded, pageHeader, searchField, segmented } from "../components/basics.js";
 import { FlameGraph } from "../components/flame-graph.js";
+import { report } from "../components/overlays.js";
 import { table } from "../components/table.js";
 import { ApiError, call } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -56,7 +57,7 @@ export function profilePage() {
       "div.toolbar",
       searchField("Highlight functions"),
       segmented("Kind of profile", "kind", kinds),
-      h("a.button", { href: `/debug/pprof/${path}`, download: true }, "Download pprof"),
+      button("Download pprof", () => report(download(path, seconds), "Downloaded the profile")),
       button("Record", start, { class: "primary", "aria-busy": String(isRecording) }),
     ),
     h("div.card", body),
@@ -89,4 +90,12 @@ function topFunctions({ self, format, root }) {
     ["Self", ([, value]) => format(value), "number"],
     ["Share", ([, value]) => percent(value, root.total), "number"],
   ]);
+}
+
+/** A link could not send the session's secret. @param {string} path @param {number} seconds */
+async function download(path, seconds) {
+  const { data } = await call("GET", `/debug/pprof/${path}`, { timeout: (seconds + 120) * 1000, asBlob: true });
+  const href = URL.createObjectURL(data);
+  Object.assign(document.createElement("a"), { href, download: `${path.split("?")[0]}.pb.gz` }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
