@@ -1,5 +1,6 @@
 //! `--backup-dir`.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -153,4 +154,69 @@ async fn a_full_disk_keeps_its_last_space_for_the_store() -> Result<()> {
     shows(&node, "/roo/v1/attention", "shares with the store").await?;
     ensure!(backups(&directory)?.is_empty() && cli::ok(&node, &["status"]).await?.contains("is late"));
     node.api.put("key", "value").await
+}
+
+fn secret_beside(backup: &Path) -> Option<String> {
+    std::fs::read_to_string(backup.with_added_extension("secret")).ok()
+}
+
+#[tokio::test]
+async fn a_generated_secret_is_written_beside_each_backup_unless_earlier_backups_lack_it() -> Result<()> {
+    let context = Context::new();
+    let directory = context.path("backups");
+    let args = ["--backup-dir", &directory.to_string_lossy(), "--backup-every", "1s", "--backup-keep", "1"];
+    let settings = Start::new(&context, "node").args(args);
+    let mut node = settings.spawn().await?;
+    writes_more(&node, 3).await?;
+    node.stop().await?;
+
+    let generated = std::fs::read_to_string(context.path("node/secret"))?;
+    let written = backups(&directory)?;
+    ensure!(node.process.output().contains("wrote the generated secret"));
+    ensure!(std::fs::read_dir(&directory)?.count() == 2 * written.len(), "a secret outlives its backup");
+    for backup in &written {
+        ensure!(secret_beside(backup).context("no secret")?.trim() == generated.trim());
+        ensure!(backup.with_added_extension("secret").metadata()?.mode() & 0o777 == 0o600);
+        // Releases up to 0.11.0 left the directory like this.
+        std::fs::remove_file(backup.with_added_extension("secret"))?;
+    }
+
+    let mut node = settings.spawn().await?;
+    writes_more(&node, 3).await?;
+    node.stop().await?;
+    ensure!(backups(&directory)?.iter().all(|backup| secret_beside(backup).is_none()));
+    ensure!(node.process.output().contains("`roo secret show`"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_cli_saves_only_the_generated_secret_of_the_called_cluster() -> Result<()> {
+    let context = Context::new();
+    let generated = Start::new(&context, "generated").spawn().await?;
+    let own = start(&context, &context.path("scheduled"), "24h").await?;
+    generated.ready().await?;
+    shows(&own, "/metrics", "\nroo_backup_age_seconds ").await?;
+    ensure!(std::fs::read_dir(context.path("scheduled"))?.count() == 1, "a configured secret is written");
+    for name in ["a", "b", "c"] {
+        std::fs::create_dir(context.path(name))?;
+    }
+
+    for (node, data_dir, file, is_saved) in [
+        (&generated, "generated", "a/roo.backup", true),
+        (&generated, "generated", "a/roo.backup", true),
+        (&generated, "generated", "scheduled/manual.backup", false),
+        (&own, "generated", "b/roo.backup", false),
+        (&own, "node", "c/roo.backup", false),
+    ] {
+        let [data_dir, path] = [data_dir, file].map(|name| context.path(name).display().to_string());
+        let printed = cli::text(&cli::roo(Some(node), &["backup", &path, "--data-dir", &data_dir]).await?);
+        ensure!(context.path(file).exists() && printed.contains("wrote the generated secret") == is_saved, "{printed}");
+        ensure!(secret_beside(&context.path(file)).is_some() == is_saved, "{file}");
+    }
+
+    let secret = context.path("a/roo.backup.secret");
+    let restored = Start::new(&context, "restored").environment("ROO_SECRET_FILE", &secret).spawn().await?;
+    restored.ready().await?;
+    let [backup, secret] = [context.path("a/roo.backup"), secret].map(|path| path.display().to_string());
+    cli::ok(&restored, &["restore", &backup, "--secret", &secret]).await.map(drop)
 }

@@ -53,6 +53,20 @@ pub(crate) fn data_dir_token(
     })
 }
 
+/// The secret of the node on this machine, if neither that node nor this command was given one.
+pub(crate) fn generated_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> Option<Secret> {
+    let is_given = |sources: Sources<'_>| !matches!(sources.find("secret"), Ok(None));
+    if is_given(Sources { flags, surroundings, file: None }) {
+        return None;
+    }
+
+    let generated = with_local_node(flags, surroundings, |reader| {
+        let has_own_file = secret_path(&secret::data_dir(&reader.sources)).exists();
+        (has_own_file && !is_given(reader.sources)).then(|| node_secret(reader)).transpose()
+    });
+    generated.ok().flatten()
+}
+
 /// The secret as a person gave it, or as a node keeps it in its data directory.
 ///
 /// # Errors

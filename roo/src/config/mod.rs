@@ -46,7 +46,7 @@ use crate::input::{boolean, quote};
 pub(crate) use admission::{AdmissionConfig, CrowdSecConfig};
 pub(crate) use backup::BackupConfig;
 pub(crate) use credentials::{
-    api_tls, api_token, data_dir_token, known_secrets, present_secret, secret_from_flag, secret_path,
+    api_tls, api_token, data_dir_token, generated_secret, known_secrets, present_secret, secret_from_flag, secret_path,
 };
 pub(crate) use dashboard::DashboardLogin;
 pub(crate) use discovery::DiscoveryConfig;

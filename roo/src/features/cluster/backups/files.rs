@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use crc32fast::Hasher;
 use jiff::Timestamp;
-use roo_kv::{ClusterId, NodeId};
+use roo_kv::{ClusterId, NodeId, Secret};
 use rustix::fs::{Advice, fadvise};
 
+use super::secret_file;
 use crate::store::{disk_reserve, free_bytes};
 
 const EXTENSION: &str = ".backup";
@@ -59,11 +60,13 @@ impl Files {
     pub(super) fn write(
         &self,
         time: Timestamp,
+        secret: Option<&Secret>,
         chunks: impl Iterator<Item = io::Result<Bytes>>,
     ) -> io::Result<PathBuf> {
         let unfinished = self.directory.join(format!("{}{:016x}{UNFINISHED}", self.prefix, fastrand::u64(..)));
         let path = self.path(time);
         write_verified(&unfinished, chunks)
+            .and_then(|()| secret.map_or(Ok(()), |secret| secret_file::write(&path, secret)))
             .and_then(|()| fs::rename(&unfinished, &path))
             .inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
         match File::open(&self.directory)?.sync_all() {
@@ -73,12 +76,20 @@ impl Files {
         }
     }
 
-    /// Removes all but the last `keep` backups.
+    /// Removes all but the last `keep` backups, with their secrets.
     pub(super) fn rotate(&self, newest: Timestamp, keep: usize) -> io::Result<()> {
-        self.times(newest)?.into_iter().rev().skip(keep).try_for_each(|time| fs::remove_file(self.path(time)))
+        for time in self.times(newest)?.into_iter().rev().skip(keep) {
+            let path = self.path(time);
+            fs::remove_file(&path)?;
+            match fs::remove_file(secret_file::path(&path)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
-    fn path(&self, time: Timestamp) -> PathBuf {
+    pub(super) fn path(&self, time: Timestamp) -> PathBuf {
         self.directory.join(format!("{}{}{EXTENSION}", self.prefix, time.strftime("%Y%m%dT%H%M%SZ")))
     }
 
@@ -130,7 +141,7 @@ mod tests {
             .map(|(cluster, node)| Files::new(directory.path(), ClusterId(cluster), NodeId(node)));
         for files in [&own, &other_node, &other_cluster] {
             for second in [1, 2, 3, 99] {
-                files.write(at(second), [Ok("backup".into())].into_iter()).unwrap();
+                files.write(at(second), None, [Ok("backup".into())].into_iter()).unwrap();
             }
         }
         let copy = own.path(at(1)).with_added_extension("keep");
@@ -146,12 +157,12 @@ mod tests {
     fn a_file_that_is_incomplete_or_reads_back_differently_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let files = Files::new(directory.path(), ClusterId(1), NodeId(1));
-        files.write(at(1), [Ok("start".into()), Err(io::Error::other("lost"))].into_iter()).unwrap_err();
+        files.write(at(1), None, [Ok("start".into()), Err(io::Error::other("lost"))].into_iter()).unwrap_err();
         let damage = std::iter::from_fn(|| {
             fs::write(directory.path().join(&files.names().unwrap()[0]), "stArt").unwrap();
             None
         });
-        let error = files.write(at(2), [Ok("start".into())].into_iter().chain(damage)).unwrap_err();
+        let error = files.write(at(2), None, [Ok("start".into())].into_iter().chain(damage)).unwrap_err();
         assert!(error.to_string().contains("read back"), "{error}");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }

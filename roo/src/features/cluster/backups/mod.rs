@@ -6,6 +6,7 @@
 
 pub(super) mod container;
 mod files;
+pub(super) mod secret_file;
 
 use std::collections::HashMap;
 use std::io;
@@ -49,6 +50,8 @@ const EXTRA_FILES: usize = 3;
 pub(crate) struct Backups {
     config: BackupConfig,
     data_dir: PathBuf,
+    /// No secret is configured, so the user may have no copy of the one that Roo generated.
+    is_secret_generated: bool,
     store: Store,
     progress: Mutex<Progress>,
 }
@@ -86,6 +89,7 @@ impl Backups {
         let backups = Arc::new(Self {
             config: context.config.backup.clone()?,
             data_dir: context.config.data_dir.clone(),
+            is_secret_generated: context.config.secret.is_none(),
             store: context.store.clone(),
             progress: Mutex::default(),
         });
@@ -198,10 +202,24 @@ impl Backups {
         let (data_dir, state_bytes) = (self.data_dir.clone(), self.store.state_bytes());
         let directory = self.config.directory.clone();
         let (runtime, mut chunks) = (tokio::runtime::Handle::current(), Box::pin(chunks));
+        let generated = self.is_secret_generated.then(|| self.store.keyring().secrets().current().clone());
         spawn_blocking(move || {
             files.prepare(&data_dir, state_bytes)?;
-            let path = files.write(now, std::iter::from_fn(|| runtime.block_on(chunks.next())))?;
+            let omits_secret = generated.is_some() && secret_file::is_unwanted(&files.path(now))?;
+            let secret = generated.as_ref().filter(|_| !omits_secret);
+            let path = files.write(now, secret, std::iter::from_fn(|| runtime.block_on(chunks.next())))?;
+
             tracing::info!(file = %path.display(), revision = header.revision.0, "wrote a backup");
+            if secret.is_some() {
+                let file = secret_file::path(&path);
+                tracing::info!(file = %file.display(), "wrote the generated secret beside the backup; keep both private");
+            } else if omits_secret {
+                tracing::warn!(
+                    "the backup needs the generated secret, which Roo does not add to a directory that has backups without \
+                     it; save the output of `roo secret show`, or move those backups elsewhere"
+                );
+            }
+
             if let Err(error) = files.rotate(now, keep) {
                 let error = ownership::with_fix(error.to_string(), &directory);
                 tracing::warn!(directory = %directory.display(), error, "cannot remove an old backup");

@@ -11,15 +11,19 @@ use futures_util::stream;
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
+use roo_kv::Secret;
 use serde_json::json;
 
 use crate::cli::client::{ClientArgs, FAILOVER_DELAY};
 use crate::cli::response::Response;
 use crate::cli::{cause, output, progress, stdio};
+use crate::config::{Process, generated_secret};
 use crate::error::Failure;
 use crate::features::cluster::backups::container::is_in_container;
+use crate::features::cluster::backups::secret_file;
 use crate::features::cluster::model::Restored;
 use crate::features::routes::cli::entry;
+use crate::model::access::RotationStatus;
 
 /// The size of the chunks in which a backup is uploaded.
 const CHUNK_BYTES: u64 = 64 << 10;
@@ -74,8 +78,14 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
         bytes += chunk.len();
         bar.inc(chunk.len() as u64);
     }
-    output.finish().map_err(unwritable)?;
     drop(bar);
+
+    let secret = if matches!(output, Output::File { .. }) { secret_to_save(&client).await } else { None };
+    let secret_note = match secret {
+        Some(secret) => save_secret(&args.file, &secret).map_err(unwritable)?,
+        None => KEEP_THE_SECRET.to_owned(),
+    };
+    output.finish().map_err(unwritable)?;
 
     match (to_stdout, args.client.json) {
         (true, _) => args.client.report(format_args!("wrote revision {revision} to {name}, {bytes} bytes")),
@@ -86,8 +96,29 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
         args.client
             .report("unless it is on a volume, the file stays in this container; to get it out: `docker exec CONTAINER roo backup - > FILE`");
     }
-    args.client.report(KEEP_THE_SECRET);
+    args.client.report(secret_note);
     Ok(())
+}
+
+/// The secret that the node on this machine has generated, if it is that of the cluster that `client` calls.
+async fn secret_to_save(client: &ClientArgs) -> Option<Secret> {
+    let secret = generated_secret(&client.flags(), &Process)?;
+    let status: RotationStatus = client.json("/roo/v1/secret").await.ok()?;
+    (status.current == secret.id().to_string()).then_some(secret)
+}
+
+/// Writes the secret beside `backup` where that is safe. Returns the report for the user.
+fn save_secret(backup: &Path, secret: &Secret) -> io::Result<String> {
+    // A directory that cannot be listed may be a drop box for other machines.
+    if secret_file::is_unwanted(backup).unwrap_or(true) {
+        return Ok(format!("{KEEP_THE_SECRET}; Roo does not add it to a directory that has backups without it"));
+    }
+
+    secret_file::write(backup, secret)?;
+    let name = output::printable(&secret_file::path(backup).to_string_lossy());
+    Ok(format!(
+        "wrote the generated secret to {name}: a restore needs it, and it decrypts the backup, so keep it private"
+    ))
 }
 
 pub(crate) async fn restore(args: &Restore) -> Result<(), Failure> {
