@@ -17,6 +17,7 @@ mod scale;
 mod stopped;
 mod streams;
 mod traefik;
+mod volumes;
 mod wake;
 
 use std::sync::Arc;

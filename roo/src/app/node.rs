@@ -4,6 +4,7 @@ mod bound;
 mod buffers;
 mod disk;
 mod first_start;
+mod forgotten_volume;
 mod level;
 mod member_listeners;
 mod proxy;

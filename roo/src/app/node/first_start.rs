@@ -21,7 +21,7 @@ use crate::store::loading::Loading;
 /// Exists from the first start with `--apply` until the file is applied, so that a restart in between waits too.
 const MARKER: &str = "awaits-apply";
 /// The store's log.
-const DATA: &str = "wal";
+pub(super) const DATA: &str = "wal";
 const RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A shorter wait is not reported.
 const QUIET_WAIT: Duration = Duration::from_secs(2);
@@ -45,7 +45,7 @@ pub(super) fn mark(config: &Config) -> Option<PathBuf> {
 pub(super) struct Opening {
     loading: Loading,
     problems: Problems,
-    may_await_restore: bool,
+    restore: Option<restore::Wait>,
     /// The marker, and the signal of the follower.
     first_apply: Option<(PathBuf, CancellationToken)>,
     /// Cancelled if the wait may last until an operator acts.
@@ -54,14 +54,18 @@ pub(super) struct Opening {
 
 impl Opening {
     /// Call it before the API starts, so that `/readyz` never passes too early.
-    pub(super) fn new(context: &Context<'_>, marker: Option<PathBuf>, is_applied: CancellationToken) -> Self {
-        let may_await_restore = context.config.await_restore;
+    pub(super) fn new(
+        context: &Context<'_>,
+        restore: Option<restore::Wait>,
+        marker: Option<PathBuf>,
+        is_applied: CancellationToken,
+    ) -> Self {
         // Scripts wait for `/readyz` before they restore.
-        context.loading.set_awaits_file(marker.is_some() && !may_await_restore);
+        context.loading.set_awaits_file(marker.is_some() && restore.is_none());
         Self {
             loading: context.loading.clone(),
             problems: context.problems.clone(),
-            may_await_restore,
+            restore,
             first_apply: marker.map(|marker| (marker, is_applied)),
             is_stalled: CancellationToken::new(),
         }
@@ -69,14 +73,13 @@ impl Opening {
 
     pub(super) async fn wait(self) {
         self.loading.wait().await;
-        if self.may_await_restore {
+        if let Some(wait) = &self.restore {
             let restored = async {
                 while restore::is_awaited() && !self.loading.store().was_recovered() {
                     sleep(RESTORE_POLL_INTERVAL).await;
                 }
             };
-            let fix = "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node";
-            self.wait_for(restored, "--await-restore is set and no backup was restored", fix).await;
+            self.wait_for(restored, &wait.cause, wait.fix).await;
         }
         if let Some((marker, is_applied)) = &self.first_apply {
             self.loading.set_awaits_file(true);

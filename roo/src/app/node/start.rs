@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
 use super::first_start::{self, Opening};
+use super::forgotten_volume::ForgottenVolumes;
 use super::{Before, Node, level, member_listeners, proxy, rate_usage, secret_check, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
@@ -41,13 +42,18 @@ impl Node {
     ///
     /// # Errors
     /// Says which port, flag or file is in the way.
-    pub(in crate::app) async fn start(config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
+    pub(in crate::app) async fn start(mut config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
         let Before { mut handed, mut waiting } = before;
         let (metrics, reopen) = prepare_process(&config, mode).await?;
 
         let stream_sockets = std::mem::take(&mut handed.streams);
         let bound = Bound::bind(&config, handed)?;
         let addresses = Addresses::of(&bound);
+
+        let forgotten = ForgottenVolumes::find(&config).await;
+        let wait =
+            forgotten.as_ref().map(ForgottenVolumes::wait).or(config.await_restore.then(restore::Wait::of_setting));
+        config.await_restore = wait.is_some();
 
         let marker = first_start::mark(&config);
         let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
@@ -69,10 +75,13 @@ impl Node {
         let (upgrades, upgrade_requests) = upgrade::channel();
         let router = subsystems.api_router(&mut context, &metrics, &addresses.listeners, &upgrades);
         let is_applied = CancellationToken::new();
-        let opening = Opening::new(&context, marker, is_applied.clone());
+        let opening = Opening::new(&context, wait.clone(), marker, is_applied.clone());
         api::start(&mut context, bound.api, addresses.api, bound.dashboard.map(|(listener, _)| listener), router)?;
 
-        start_issuer(&mut context, issuer, subsystems.certs.certificates.clone());
+        start_issuer(&mut context, issuer, subsystems.certs.certificates.clone(), wait);
+        if let Some(forgotten) = forgotten {
+            context.spawn(forgotten.follow(context.store.clone()));
+        }
         // Only now does `is_awaited` reflect --await-restore.
         routes::apply::follow::start(&context, &subsystems.routes, restore::is_awaited, is_applied);
         open_proxy(&proxy, &context, opening, subsystems.discovery.scaled.clone(), waiting).await?;
@@ -276,11 +285,14 @@ async fn open_store(
 }
 
 /// Runs the issuer once the routes are loaded. Before that, every certificate would seem unused.
-fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: CertificateBook) {
-    let restored = context
-        .config
-        .await_restore
-        .then(|| restore::hold_orders(context.store.clone(), certificates, context.problems.clone()));
+fn start_issuer(
+    context: &mut Context<'_>,
+    issuer: Issuer<Vault>,
+    certificates: CertificateBook,
+    wait: Option<restore::Wait>,
+) {
+    let restored =
+        wait.map(|wait| restore::hold_orders(context.store.clone(), certificates, context.problems.clone(), wait));
     let (loading, store) = (context.loading.clone(), context.store.clone());
     let may_begin = async move {
         loading.wait().await;

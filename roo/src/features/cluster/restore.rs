@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use roo_discovery::Instance;
 use roo_kv::{Existing, Key, ReadLevel, RestorePolicy, Scan, Store};
+use tokio_util::sync::CancellationToken;
 
 use crate::api::auth::lock;
 use crate::context::problems::{Problems, TaskProblem};
@@ -100,6 +101,26 @@ async fn is_configured(store: &Store) -> bool {
     false
 }
 
+/// Why a new cluster waits for a restore.
+#[derive(Clone)]
+pub(crate) struct Wait {
+    /// Continues a sentence after "because".
+    pub(crate) cause: String,
+    pub(crate) fix: &'static str,
+    /// Cancelled if the cluster is to start without a restore after all.
+    pub(crate) is_waived: CancellationToken,
+}
+
+impl Wait {
+    pub(crate) fn of_setting() -> Self {
+        Self {
+            cause: "--await-restore is set and no backup was restored".to_owned(),
+            fix: "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node",
+            is_waived: CancellationToken::new(),
+        }
+    }
+}
+
 /// Whether requests and certificate orders are on hold until `roo restore` has run.
 pub(crate) fn is_awaited() -> bool {
     IS_AWAITED.load(Ordering::Relaxed)
@@ -108,7 +129,12 @@ pub(crate) fn is_awaited() -> bool {
 /// Reports orders as on hold, and returns a future that ends once a backup was restored. It is to be polled after the
 /// certificates were loaded: a cluster that already has issued ones does not wait, since they need renewal.
 /// Nor does one that is already configured when this node starts, since it has sites to serve.
-pub(crate) fn hold_orders(store: Store, certificates: CertificateBook, problems: Problems) -> impl Future<Output = ()> {
+pub(crate) fn hold_orders(
+    store: Store,
+    certificates: CertificateBook,
+    problems: Problems,
+    wait: Wait,
+) -> impl Future<Output = ()> {
     IS_AWAITED.store(true, Ordering::Relaxed);
     async move {
         let was_configured = is_configured(&store).await;
@@ -117,17 +143,16 @@ pub(crate) fn hold_orders(store: Store, certificates: CertificateBook, problems:
             was_configured || store.was_recovered() || inventory.borrow().iter().any(|(_, facts)| !is_imported(facts))
         };
         if !is_in_use() {
-            tracing::warn!("--await-restore is set: no certificates are ordered until `roo restore` has run");
-            let message =
-                "orders no certificates, because --await-restore is set and no backup was restored".to_owned();
-            let fix = "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node";
+            let message = format!("orders no certificates, because {}", wait.cause);
+            let fix = wait.fix;
+            tracing::warn!("this node {message}; {fix}");
             problems.set(
                 Check::Certificate,
                 "",
                 TaskProblem { is_error: true, message, fix, ..TaskProblem::default() },
             );
         }
-        while !is_in_use() {
+        while !is_in_use() && !wait.is_waived.is_cancelled() {
             tokio::time::sleep(POLL).await;
         }
         problems.clear(Check::Certificate, "");

@@ -28,7 +28,7 @@ mod reporting_nodes;
 pub(crate) mod requests;
 pub(crate) mod status;
 pub(crate) mod traffic;
-mod volumes;
+pub(crate) mod volumes;
 mod waits;
 mod warnings;
 

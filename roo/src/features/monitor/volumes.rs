@@ -1,11 +1,13 @@
-//! Findings about forgotten Docker volumes. With a new volume, Roo serves labelled sites without their policies.
+//! Findings about forgotten Docker volumes. `app::node::forgotten_volume` keeps a new cluster from serving beside one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::UnusedVolume;
+use roo_kv::Store;
 
 use super::Monitor;
+use super::accepted::Acceptances;
 use super::calls::Node;
 use super::finding::{Finding, Severity};
 use crate::config::DockerAt;
@@ -33,6 +35,13 @@ impl Monitor {
         let node = Node::own(&self.store.status());
         self.unused_volumes.lock().iter().map(|volume| finding(&node, volume)).collect()
     }
+}
+
+/// Whether an administrator has accepted the finding about each of this node's `volumes`.
+pub(crate) async fn are_accepted(store: &Store, volumes: &[UnusedVolume]) -> bool {
+    let node = Node::own(&store.status());
+    let acceptances = Acceptances::read(store).await;
+    volumes.iter().all(|volume| acceptances.covers(&finding(&node, volume)))
 }
 
 fn finding(node: &Node, volume: &UnusedVolume) -> Finding {

@@ -1,0 +1,92 @@
+//! A new node beside a data volume that its deployment has forgotten.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use http::Method;
+use serde_json::json;
+use tokio::process::Command;
+
+use super::daemon::{Answer, Daemon, State, backends, container, isolated};
+use crate::support::api::{request, send};
+use crate::support::cli::{ok, roo, text};
+use crate::support::cluster::{Node, Start};
+use crate::support::context::Context;
+use crate::support::wait::until;
+use crate::support::{Result, ensure};
+
+/// A daemon with a labelled site, and with the container that this test's nodes take themselves for.
+async fn daemon(context: &Context) -> Result<Daemon> {
+    let id = "c0".repeat(32);
+    let mut mount = Command::new("sh");
+    mount.args(["-ec", r#"mkdir "$0"; touch "$0/hosts"; mount --bind "$0/hosts" /etc/hosts"#]).arg(context.path(&id));
+    ensure!(mount.status().await?.success());
+    backends([1]).await?;
+
+    let mut own = container("roo", "", 2);
+    own["Id"] = id.into();
+    own["Labels"] = json!({});
+    let containers = vec![own, container("shop", "shop.test", 1)];
+    Daemon::start(context, "docker", State { containers, ..State::default() })
+}
+
+fn set_volumes(daemon: &Daemon, names: &[&str]) {
+    let volumes: Vec<_> = names.iter().map(|name| json!({ "Name": name })).collect();
+    daemon.answer("/volumes", Answer::json(&json!({ "Volumes": volumes })));
+}
+
+async fn is_served(node: &Node) -> bool {
+    let answer = send(node.http, request(Method::GET, "shop.test", "/", "")).await;
+    answer.is_ok_and(|answer| answer.status == 200)
+}
+
+async fn serves(node: &Node) -> Result<()> {
+    until("the site is served", async || is_served(node).await.then_some(()).context("it is not")).await
+}
+
+async fn waits(node: &Node) -> Result<()> {
+    until("the node has the route, and reports that it waits", async || {
+        let status = node.api.status().await?;
+        ensure!(status["routes"] == 1 && status["awaiting_restore"] == true, "{status}");
+        let report = text(&roo(Some(node), &["doctor", "--skip", "dns"]).await?);
+        ensure!(report.contains("serves no requests, because this cluster is new"), "{report}");
+        Ok(())
+    })
+    .await?;
+
+    // In its first ten seconds, a node that is not open holds the request instead of refusing it.
+    let served = tokio::time::timeout(Duration::from_millis(500), is_served(node)).await;
+    ensure!(served != Ok(true), "the site is served");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_new_node_waits_until_the_old_volume_is_accepted_or_removed() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = daemon(&context).await?;
+        let [first, renamed, third] =
+            ["first", "renamed", "third"].map(|name| Start::new(&context, name).args(daemon.args()));
+
+        set_volumes(&daemon, &[]);
+        let mut node = first.spawn().await?;
+        serves(&node).await?;
+        node.stop().await?;
+        set_volumes(&daemon, &["old_roo-data"]);
+        serves(&first.spawn().await?).await.context("a node that has served before")?;
+
+        let mut node = renamed.spawn().await?;
+        waits(&node).await?;
+        node.process.kill().await?;
+        let node = renamed.spawn().await?;
+        waits(&node).await.context("after a restart")?;
+        ok(&node, &["doctor", "accept", &format!("docker-volume:{}/old_roo-data", node.id().await?)]).await?;
+        serves(&node).await?;
+
+        let node = third.spawn().await?;
+        waits(&node).await?;
+        set_volumes(&daemon, &[]);
+        serves(&node).await
+    })
+    .await
+}
