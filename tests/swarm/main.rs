@@ -9,6 +9,7 @@
 //! - the engines' logs are shown when a test fails
 
 mod alone;
+mod api_access;
 mod ci;
 mod composed;
 mod dashboard;
@@ -78,6 +79,7 @@ fn main() -> ExitCode {
         trial("the_stack_file_alone_makes_one_cluster", 3, forms::the_stack_file_alone_makes_one_cluster),
         trial("a_stack_joins_a_node_outside_it", 1, forms::a_stack_joins_a_node_outside_it),
         trial("the_legacy_stack_file_works", 3, legacy::the_legacy_stack_file_works),
+        trial("legacy_api_calls_need_a_token_or_one_setting", 1, api_access::need_a_token_or_one_setting),
         trial("the_migration_from_nginx_proxy_works", 1, migrate::nginx_proxy::the_page_works),
         trial("the_migration_from_legacy_roo_works", 2, migrate::legacy::the_page_works),
         trial("the_cluster_follows_the_swarm", 3, life::the_cluster_follows_the_swarm),
