@@ -117,7 +117,8 @@ def routes(call):
     call("deletePolicy", "staging", force="true")
     call("listPolicies")
     call("rollBack", RULE, version=1, prev_revision=1, status=412)
-    call("rollBack", RULE)
+    call("rollBack", RULE, status=409)
+    call("rollBack", RULE, confirm="true")
     call("deletePolicy", "office", force="true")
     route = {"to": "127.0.0.1:9", "policies": ["set"]}
     entries = {"routes": {"set.localhost": route}, "policies": {"set": {"hsts": True}}}
