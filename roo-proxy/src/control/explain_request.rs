@@ -103,21 +103,21 @@ pub(super) enum Fallback {
 }
 
 impl Trace {
-    fn add_lookup(&mut self, effect: PolicyEffect, lookup: Lookup) {
+    fn add_lookup(&mut self, effect: PolicyEffect, lookup: Option<Lookup>) {
         match lookup {
-            Lookup::File { .. } | Lookup::Script(_) => {}
-            Lookup::Reply(status) => {
+            None | Some(Lookup::File { .. } | Lookup::Script(_)) => {}
+            Some(Lookup::Reply(status)) => {
                 self.reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() });
                 self.explained.upstream_path = None;
             }
-            Lookup::Guarded { .. } => {
+            Some(Lookup::Guarded { .. }) => {
                 self.explained.refusal = Some(Failure::Policy(&AMBIGUOUS_PATH).into());
                 self.explained.upstream_path = None;
             }
         }
 
         self.explained.policies.push(effect);
-        self.lookup = Some(lookup);
+        self.lookup = lookup;
     }
 }
 

@@ -42,6 +42,7 @@ use crate::route::key::RuleKey;
 use crate::route::origin::{Origin, Scheme};
 use crate::route::{Access, Route, RouteDocument};
 use accel_directories::AccelDirectories;
+pub(crate) use accel_directories::DownloadPaths;
 pub use catch_all::CATCH_ALL_CERTIFICATE;
 pub(crate) use catch_all::catch_all_certificate;
 pub(crate) use entry::Entry;

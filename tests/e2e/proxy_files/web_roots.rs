@@ -1,31 +1,19 @@
-//! What the import, `roo apply` and `roo doctor` say about links, `.htaccess` files and hidden paths.
+//! What the import, `roo apply` and `roo doctor` say about links and hidden paths.
 
 use std::os::unix::fs::symlink;
 
-use crate::apply::{Cli, contains, expect, start};
+use crate::apply::{Cli, contains, start};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::{Result, ensure};
 
 #[tokio::test]
-async fn links_out_of_the_roots_and_denied_directories_are_named() -> Result<()> {
+async fn links_out_of_the_roots_are_named() -> Result<()> {
     let context = Context::new();
     let here = context.dir().canonicalize()?.display().to_string();
     let node = start(Start::new(&context, "node").args(["--file-roots", &format!("{here}/www")])).await?;
     let roo = Cli::new(&context, &node.api);
-    for (name, text) in [
-        ("www/paid books/.htaccess", "# Shop\r\n<IfModule !mod_authz_core.c>\r\n  Deny  from all\r\n</IfModule>\r\n"),
-        ("www/paid books/2020/a.pdf", "paid"),
-        ("www/scripts/.htaccess", "<Files *.php>\ndeny from all\n</Files>"),
-        ("www/scripts/a.txt", ""),
-        ("www/plugin/.htaccess", "Require all denied\n<Files a.css>\nRequire all granted\n</Files>"),
-        ("www/plugin/a.css", ""),
-        ("www/hidden/.htaccess", "Require all denied"),
-        ("www/hidden/a.txt", ""),
-        ("uploads/a.png", ""),
-        ("library/a.js", ""),
-        ("secrets/a.txt", ""),
-    ] {
+    for (name, text) in [("www/hidden/a.txt", ""), ("uploads/a.png", ""), ("library/a.js", ""), ("secrets/a.txt", "")] {
         roo.write(name, text)?;
     }
     for (link, target) in [
@@ -36,11 +24,10 @@ async fn links_out_of_the_roots_and_denied_directories_are_named() -> Result<()>
     ] {
         symlink(target, context.path(link))?;
     }
-    let hide = "'shop.test:http/paid%20books' --respond-status 404";
     let check = |text: &str| -> Result<()> {
         let [uploads, library] = ["uploads", "library"].map(|name| format!("add {here}/{name} to --file-roots"));
-        contains(text, &[&uploads, &library, "paid books/.htaccess denies", hide])?;
-        ensure!(text.matches(".htaccess").count() == 1 && !text.contains("/secrets"), "{text}");
+        contains(text, &[&uploads, &library])?;
+        ensure!(!text.contains("/secrets"), "{text}");
         Ok(())
     };
     roo.write("shop.conf", super::site(&format!("root {here}/www; location /hidden/ {{ deny all; }}")))?;
@@ -52,12 +39,7 @@ async fn links_out_of_the_roots_and_denied_directories_are_named() -> Result<()>
     check(&doctor().await?)?;
     roo.run("doctor accept route-link:shop.test:http", 0).await?;
     let report = doctor().await?;
-    ensure!(report.contains("route-files:shop.test:http") && !report.contains("--file-roots"), "{report}");
-
-    roo.run(&format!("route add {}", hide.replace('\'', "")), 0).await?;
-    expect(&node, "shop.test/paid%20books/2020/a.pdf", None, 404).await?;
-    let report = doctor().await?;
-    ensure!(!report.contains(".htaccess"), "{report}");
+    ensure!(!report.contains("--file-roots"), "{report}");
     Ok(())
 }
 

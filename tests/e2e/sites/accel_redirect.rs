@@ -1,5 +1,8 @@
 //! `accel_redirect` beside the `internal` location of a real nginx.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
 use anyhow::Context as _;
 use http::{Method, Response};
 use http_body_util::Full;
@@ -16,15 +19,8 @@ use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, cli, ensure, nginx};
 
-const COMPARED_HEADERS: [&str; 7] = [
-    "content-type",
-    "content-disposition",
-    "set-cookie",
-    "cache-control",
-    "content-range",
-    "x-internal",
-    "x-accel-redirect",
-];
+const COMPARED_HEADERS: [&str; 6] =
+    ["content-type", "content-disposition", "set-cookie", "cache-control", "content-range", "x-accel-redirect"];
 
 /// It names the file that the query has.
 async fn application() -> Result<Upstream> {
@@ -35,8 +31,7 @@ async fn application() -> Result<Upstream> {
             .header("content-type", "text/x-invoice")
             .header("content-disposition", "attachment")
             .header("cache-control", "max-age=60")
-            .header("set-cookie", "session=1")
-            .header("x-internal", "1");
+            .header("set-cookie", "session=1");
         std::future::ready(response.body(Full::from("page")).expect("a response"))
     })
     .await
@@ -48,11 +43,15 @@ async fn nginx_sends_the_same_downloads() -> Result<()> {
     let root = context.path("files");
     std::fs::create_dir_all(root.join("private"))?;
     std::fs::write(root.join("private/a b.pdf"), "0123456789")?;
+    std::fs::write(root.join(OsStr::from_bytes(b"private/M\xfcller")), "Latin-1")?;
+    std::fs::write(root.join("private/index.html"), "index")?;
     std::fs::write(root.join("secret"), "outside")?;
     let (root, url) = (root.display(), application.url());
 
     let node = start(Start::new(&context, "node").args(["--file-roots", &root.to_string()])).await?;
-    roo(&node, &format!("route add {HOST}:http {url} --accel-redirect /protected/={root}/private"), 0, &[]).await?;
+    roo(&node, &format!("route add parent.test:http file:{root}"), 0, &[]).await?;
+    let add = format!("route add {HOST}:http {url} --accel-redirect /protected/={root}/private");
+    roo(&node, &add, 0, &["route parent.test:http does not serve the files in"]).await?;
     roo(&node, &format!("route explain {HOST}:http"), 0, &["X-Accel-Redirect names below /protected/"]).await?;
 
     let (program, peer) = (find_program("nginx").context("nginx is needed")?, free_address()?);
@@ -71,6 +70,8 @@ async fn nginx_sends_the_same_downloads() -> Result<()> {
         (Method::GET, "/?/protected/a%20b.pdf", Some("bytes=2-4"), 206),
         (Method::POST, "/?/protected/a%20b.pdf", Some("bytes=-2"), 206),
         (Method::GET, "/?/protected/a%20b.pdf", Some("bytes=20-"), 416),
+        (Method::GET, "/?/protected/M%FCller", None, 200),
+        (Method::GET, "/?/protected/", None, 200),
         (Method::GET, "/?/protected/none", None, 404),
         (Method::GET, "/?/protected/../secret", None, 404),
         (Method::GET, "/?/protected/%2e%2e/secret", None, 404),
@@ -90,8 +91,9 @@ async fn nginx_sends_the_same_downloads() -> Result<()> {
     }
 
     assert_eq!(send(node.http, request(Method::GET, HOST, "/?/other/a.pdf", "")).await?.status, 502);
-    until("the log names the field", async || {
-        ensure!(node.process.output().contains("no prefix of accel_redirect matches"));
+    until("the log names the field, and the missing file", async || {
+        let log = node.process.output();
+        ensure!(log.contains("no prefix of accel_redirect matches") && log.contains("/protected/none"));
         Ok(())
     })
     .await

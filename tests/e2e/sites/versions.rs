@@ -10,10 +10,11 @@ async fn deleted_assets_outlast_further_publishes_while_they_fit() -> Result<()>
     for (number, flag, served) in
         [(1, "", 1..=1), (2, "", 1..=2), (3, "", 1..=3), (4, "", 2..=4), (4, " --discard-previous", 4..=4)]
     {
-        let files = directory(&context, &format!("v{number}"), &[(&format!("{number}.png"), &noise(number, 300_000))])?;
+        let files =
+            directory(&context, &format!("v{number}"), &[(&format!("{number}.woff2"), &noise(number, 300_000))])?;
         roo(&node, &format!("site publish docs {files}{flag}"), 0, &[]).await?;
         for asset in (1..=4).rev() {
-            expect(&node, &format!("/{asset}.png"), if served.contains(&asset) { 200 } else { 404 }, "").await?;
+            expect(&node, &format!("/{asset}.woff2"), if served.contains(&asset) { 200 } else { 404 }, "").await?;
         }
     }
     Ok(())

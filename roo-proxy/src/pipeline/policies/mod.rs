@@ -78,6 +78,7 @@ const POLICIES: &[Compile] = &[
     files::accel_redirect::compile,
     error_pages::compile,
     compress::compile,
+    files::headers::compile,
     // In place of the upstream.
     respond::compile,
     files::compile,

@@ -43,6 +43,7 @@ keys! {
     FILES_FALLBACK: Option<String> = "files.fallback";
     FILES_NOT_FOUND: String = "files.not_found";
     ACCEL_REDIRECT: Vec<(String, String)> = "accel_redirect";
+    ACCEL_DENY: Option<Pattern> = "accel_deny";
     RESPOND_BODY: Option<String> = "respond.body";
     RESPOND_STATUS: StatusCode = "respond.status";
     RESPOND_TYPE: HeaderValue = "respond.type";

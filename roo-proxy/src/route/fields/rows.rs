@@ -111,6 +111,8 @@ fn forwarding() -> Vec<Field> {
         row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
             .entry("prefix").value("PREFIX=DIR").admin_only().since_level(8)
             .example(r#"{"/protected/": "/srv/app/private"}"#).read_by(files::source::root).checked_by(files::accel_redirect::check),
+        row("accel_deny", Regex, "regular expression for the decoded paths in `X-Accel-Redirect` that get 403")
+            .example(r"/\.").limiting().since_level(9),
     ]
 }
 
@@ -139,7 +141,7 @@ fn tls() -> Vec<Field> {
             .if_unset("by the name").value("ISSUER").of_origin(Handshake).on(HTTP_AND_TCP).since_level(6),
         row("source", Text, "who wrote the route; `docker:…` is reserved for labels")
             .if_unset("`manual`").without_label().without_flag().on(ALL).example("ci"),
-        row("scoped", Flag, "set by Roo if a token without admin rights wrote the route: its bans hold for this route only, and `domains.ask` cannot claim names below other hosts")
+        row("scoped", Flag, "set by Roo if a token without admin rights wrote the route: its bans hold for this route only, `domains.ask` cannot claim names below other hosts, and it serves no directory of `accel_redirect`")
             .without_label().without_flag().since_level(4),
     ]
 }
@@ -236,7 +238,7 @@ fn content() -> Vec<Field> {
             .value("PATH").example(r#"["/assets"]"#).read_by(files::path::prefix).since_level(4),
         row("files.types", Map, "extensions or paths, each with its media type").entry("extension").merged(Entries)
             .value("EXTENSION=TYPE").example(r#"{"gpx": "application/gpx+xml"}"#).read_by(respond::media_type).since_level(4),
-        row("files.headers", Map, "response headers to set on a file that the path leads to, but not on a fixed page or the upstream's response; an empty value removes one")
+        row("files.headers", Map, "response headers to set on a requested file or a download, but not on a fixed page or the upstream's response; an empty value removes one")
             .with_flag("files-header").merged(Entries).example(r#"{"x-robots-tag": "none"}"#).template(placeholders::NAMES).since_level(5),
         row("files.fallback", Text, "the page that browsers get for a missing file, for single-page applications").value("PATH").example("/index.html")
             .read_by(files::path::page),

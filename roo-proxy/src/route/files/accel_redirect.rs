@@ -18,13 +18,17 @@ const PREFIX_BYTES_MAX: usize = 1024;
 impl RouteDocument {
     /// All directories that it reads: those of `accel_redirect`, and then that of `file:` or `files.root`.
     pub fn directories(&self) -> impl Iterator<Item = PathBuf> {
-        let internal = self.get(keys::ACCEL_REDIRECT).into_iter().map(|(_, directory)| directory.into());
-        internal.chain(self.directory().map(Path::to_owned))
+        self.accel_directories().chain(self.directory().map(Path::to_owned))
+    }
+
+    /// The directories of `accel_redirect`.
+    pub fn accel_directories(&self) -> impl Iterator<Item = PathBuf> {
+        self.get(keys::ACCEL_REDIRECT).into_iter().map(|(_, directory)| directory.into())
     }
 }
 
 /// The segments of a decoded path. Applications join paths carelessly, so `/a//b/./c` has the same segments as `/a/b/c`.
-pub(crate) fn segments(path: &str) -> impl Iterator<Item = &str> {
+fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !matches!(*segment, "" | "."))
 }
 

@@ -43,6 +43,8 @@ pub(crate) enum DiskError {
     LinkWithoutOpenat2,
     #[error("the permissions do not let Roo read it")]
     NotReadable,
+    #[error("it is in a directory of accel_redirect")]
+    InDownloads,
     #[error("the disk did not respond in time")]
     Timeout,
     #[error(transparent)]
@@ -56,6 +58,7 @@ impl DiskError {
             DiskError::LeavesRoot => "add the link's target to --file-roots",
             DiskError::NoDirectory => "correct the path, or create or mount the directory",
             DiskError::LinkWithoutOpenat2 => OPENAT2_FIX,
+            DiskError::InDownloads => "as an administrator, add a route that serves that directory itself",
             DiskError::NotReadable | DiskError::Timeout | DiskError::Io(_) => "check the permissions and the disk",
         }
     }

@@ -71,6 +71,12 @@ impl MediaType {
         ["image/", "audio/", "video/", "font/", "application/pdf"].iter().any(|start| self.name.starts_with(start))
     }
 
+    /// Whether it is a script, a style or a font.
+    pub(crate) fn is_page_code(self) -> bool {
+        let starts = ["text/javascript", "application/wasm", "text/css", "font/", "application/vnd.ms-fontobject"];
+        starts.iter().any(|start| self.name.starts_with(start))
+    }
+
     pub(crate) fn is_html(self) -> bool {
         self.name == HTML
     }

@@ -42,7 +42,7 @@ impl Site {
         Site { files: files.into_iter().collect(), former: Map::default() }
     }
 
-    /// Also serves the files of the previous version for a while, since open pages may still load them. Its pages are left out.
+    /// Also keeps the files of the previous version for a while, since open pages may still load them. Its pages are left out.
     /// Further calls add the files of older versions.
     #[must_use]
     pub fn with_previous(mut self, files: impl IntoIterator<Item = (String, SiteFile)>, until: SystemTime) -> Site {
@@ -60,8 +60,12 @@ impl Site {
     }
 
     pub(crate) fn file(&self, path: &str) -> Option<&SiteFile> {
-        let former = || self.former.get(path).filter(|(_, until)| SystemTime::now() < *until).map(|(file, _)| file);
-        self.files.get(path).or_else(former)
+        self.files.get(path)
+    }
+
+    /// A file that only an earlier version has. The route decides whether it is served.
+    pub(crate) fn deleted_file(&self, path: &str) -> Option<&SiteFile> {
+        self.former.get(path).filter(|(_, until)| SystemTime::now() < *until).map(|(file, _)| file)
     }
 
     /// The names and sizes of a directory's entries. `directory` is empty or ends with a slash, as do the names of directories.

@@ -1,5 +1,7 @@
 //! `accel_redirect`.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -88,7 +90,7 @@ async fn the_named_file_replaces_the_response_with_ranges_and_conditions() {
 }
 
 #[tokio::test]
-async fn only_the_headers_about_the_file_and_cookies_stay() {
+async fn the_applications_headers_stay_unless_they_describe_its_body() {
     let defaults = json!({ "response": { "default": { "cache-control": "max-age=5" } } });
     let shop = Shop::start(json!({ "headers": defaults, "error_pages": { "html": "sorry" } })).await;
     let kept = [
@@ -96,20 +98,36 @@ async fn only_the_headers_about_the_file_and_cookies_stay() {
         ("reply-content-disposition", "attachment"),
         ("reply-cache-control", "max-age=60"),
         ("reply-set-cookie", "session=1"),
+        ("reply-content-security-policy", "sandbox"),
+        ("reply-x-content-type-options", "nosniff"),
+        ("reply-access-control-allow-origin", "https://viewer.test"),
+        ("reply-vary", "Cookie"),
     ];
-    let dropped = [("reply-status", "403"), ("reply-content-encoding", "gzip"), ("reply-x-internal", "1")];
-    let headers = [&kept[..], &dropped].concat();
+    let dropped = [
+        ("reply-content-encoding", "gzip"),
+        ("reply-content-range", "bytes 0-3/4"),
+        ("reply-location", "/elsewhere"),
+        ("reply-x-sendfile", "/srv/private/a"),
+        ("reply-x-accel-expires", "60"),
+        ("reply-x-hop", "1"),
+    ];
+    let others = [("reply-status", "403"), ("reply-etag", "\"page\""), ("reply-connection", "x-hop")];
+    let headers = [&kept[..], &dropped, &others].concat();
 
     let response = shop.server.get(DOWNLOAD, &headers).await;
     assert_eq!(outcome(&response), (200, "0123456789"));
     for (name, value) in kept {
         assert_eq!(response.header(&name["reply-".len()..]), Some(value));
     }
-    assert_eq!((response.header("content-encoding"), response.header("x-internal")), (None, None));
+    for (name, _) in dropped {
+        assert_eq!(response.header(&name["reply-".len()..]), None, "{name}");
+    }
+    assert!(response.headers.iter().all(|(_, value)| value != "\"page\""), "{:?}", response.headers);
 
     let missing = shop.server.get("/get?/protected/none", &headers).await;
     assert_eq!((missing.status, missing.header("set-cookie")), (404, Some("session=1")));
     assert_eq!(missing.header("content-disposition"), None);
+    assert_eq!(missing.header("access-control-allow-origin"), Some("https://viewer.test"));
 
     let untyped = shop.server.get(DOWNLOAD, &[("reply-content-type", "")]).await;
     assert_eq!(untyped.header("content-type"), Some("application/pdf"));
@@ -172,6 +190,83 @@ async fn a_visitor_cannot_request_the_directory_also_below_a_served_one() {
 
     shop.server.route(&shop.server.on_disk());
     shop.assert_outcomes(&[("/private/a%20b.pdf", (200, "0123456789"))]).await;
+}
+
+#[tokio::test]
+async fn a_link_gives_a_download_no_url() {
+    let shop = Shop::start(json!({})).await;
+    let server = &shop.server;
+    for path in ["releases/1/private/a.pdf", "releases/1/private2/a.pdf", "storage/public/a.pdf"] {
+        server.write(path, b"file");
+    }
+    symlink("releases/1", server.path("current")).unwrap();
+    symlink("private/a.pdf", server.path("releases/1/latest.pdf")).unwrap();
+    symlink("../../storage/public", server.path("releases/1/storage")).unwrap();
+
+    // The link is in the path of the downloads, or in that of the public files.
+    for (downloads, public) in [("releases/1/private", "current"), ("current/private", "releases/1")] {
+        let files = |path: &str| format!("file:{}", server.path(path).display());
+        let application = json!({ "to": shop.application.url(), "accel_redirect": { "/p/": server.path(downloads) } });
+        let rules = [
+            ("", json!({ "files": { "follow_links": true, "list": true } })),
+            ("/get", application),
+            ("/direct/", json!({ "to": files(downloads), "strip_prefix": true })),
+            ("/team/", json!({ "to": files(downloads), "strip_prefix": true, "scoped": true })),
+        ];
+        server.rules(&files(public), &rules);
+
+        let (served, missing) = ((200, "file"), (404, "file-not-found"));
+        shop.assert_outcomes(&[
+            ("/get?/p/a.pdf", served),
+            ("/direct/a.pdf", served),
+            ("/team/a.pdf", missing),
+            ("/private/a.pdf", missing),
+            ("/private/", missing),
+            ("/latest.pdf", missing),
+            ("/private2/a.pdf", served),
+            ("/storage/a.pdf", served),
+        ])
+        .await;
+        assert!(server.explained("/latest.pdf").await.contains("is in a directory of accel_redirect"));
+        assert!(!outcome(&server.get("/", &[]).await).1.contains("latest.pdf"));
+    }
+}
+
+#[tokio::test]
+async fn a_download_gets_the_headers_of_files_but_not_the_lifetime_of_public_files() {
+    let headers = json!({ "content-security-policy": "sandbox", "cache-control": "max-age=600" });
+    let shop = Shop::start(json!({ "files": { "headers": headers } })).await;
+    let sent = async |target| {
+        let response = shop.server.get(target, &[]).await;
+        ["content-security-policy", "cache-control"].map(|name| response.header(name).unwrap_or_default().to_owned())
+    };
+    assert_eq!(sent(DOWNLOAD).await, ["sandbox", "max-age=600"]);
+    assert_eq!(sent("/").await, ["", ""]);
+
+    shop.route(json!({ "files": { "headers": headers, "root": shop.server.path("private2") } }));
+    assert_eq!(sent(DOWNLOAD).await, ["sandbox", "private, no-cache"]);
+    assert_eq!(sent("/a.txt").await, ["sandbox", "max-age=600"]);
+}
+
+#[tokio::test]
+async fn an_index_and_a_latin_1_name_are_sent_unless_they_are_denied() {
+    let shop = Shop::start(json!({ "accel_deny": r"/\.|^/protected/keys/.*\.(pem|html)$" })).await;
+    for path in ["private/guide/index.html", "private/keys/index.html", "private/keys/a.pem"] {
+        shop.server.write(path, b"file");
+    }
+    std::fs::write(shop.server.path(OsStr::from_bytes(b"private/M\xfcller")), "file").unwrap();
+
+    let denied = (403, "download-denied");
+    shop.assert_outcomes(&[
+        ("/get?/protected/guide/", (200, "file")),
+        ("/get?/protected/M%FCller", (200, "file")),
+        ("/get?/protected/./a%20b.pdf", (200, "0123456789")),
+        ("/get?/protected/%2Ehidden/data.json", denied),
+        ("/get?/protected//keys/a.pem?a", denied),
+        ("/get?/protected/keys/%FC.pem", denied),
+        ("/get?/protected/keys/", denied),
+    ])
+    .await;
 }
 
 #[tokio::test]

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use roo_proxy::Config;
 use roo_proxy::files::{Content, Site, SiteFile, Sites, is_served, precompress};
+use roo_proxy::{Config, ExplainRequest, Scheme};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -104,6 +104,13 @@ impl Server {
 
     async fn get(&self, target: &str, headers: Headers<'_>) -> Response {
         self.send(Protocol::Http1, "GET", target, headers).await
+    }
+
+    /// The last effect that `roo route explain` lists.
+    async fn explained(&self, path: &str) -> String {
+        let mut asked = ExplainRequest::new(Scheme::Http, HOST.parse().unwrap(), None);
+        asked.path = path.to_owned();
+        self.bench.control.explain_request(&asked).await.policies.pop().unwrap().effect
     }
 
     /// Requires a complete response.

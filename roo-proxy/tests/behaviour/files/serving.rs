@@ -195,3 +195,20 @@ async fn assets_of_the_previous_version_are_served_for_a_while() {
     server.route("site:other");
     assert_eq!(outcome(&server.get("/", &[]).await), (503, "files-unavailable"));
 }
+
+#[tokio::test]
+async fn a_deleted_document_is_gone_at_once_unless_it_is_immutable() {
+    let server = Server::start(&[]);
+    server.rules("site:docs", &[("", json!({"files": {"immutable": "/assets"}}))]);
+    let kept = ["a.css", "a.mjs", "a.wasm", "a.woff2", "assets/logo-1f3a.png"];
+    let gone = ["customers.csv", "contract.pdf", "photo.jpg", "data.json"];
+    let previous = Vec::from_iter(kept.iter().chain(&gone).map(|path| (*path, &b"old"[..])));
+    server.publish(Site::new([]).with_previous(site_files(&previous), SystemTime::now() + Duration::from_hours(1)));
+
+    for (paths, status) in [(&kept[..], 200), (&gone, 404)] {
+        for path in paths {
+            assert_eq!(server.get(&format!("/{path}"), &[]).await.status, status, "{path}");
+        }
+    }
+    assert!(server.explained("/photo.jpg").await.contains("list their directory in files.immutable"));
+}

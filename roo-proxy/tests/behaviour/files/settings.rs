@@ -280,3 +280,25 @@ async fn a_listing_has_names_as_text_and_nothing_hidden_or_protected() {
         assert_eq!(server.get("/f/none/", &[]).await.status, 404);
     }
 }
+
+#[tokio::test]
+async fn php_source_is_sent_only_if_its_type_is_named() {
+    let sources = ["wp-config.php", "db.PHP.bak", "db.php.gz", "tool.phar"];
+    let others = ["function.phpinfo.html", "mode.php.js", "logo.php.png", "php-8.tar.gz", "tool.zip"];
+    let server = named(&[&sources[..], &others].concat());
+    for source in server.sources() {
+        server.rules(&source, &[("", json!({"files": {"list": true}}))]);
+        for name in sources {
+            assert_eq!(outcome(&server.get(&format!("/{name}"), &[]).await), (404, "file-not-found"), "{source}");
+        }
+        for name in others {
+            assert_eq!(outcome(&server.get(&format!("/{name}"), &[]).await), (200, name), "{source}");
+        }
+        assert!(server.explained("/tool.phar").await.contains("name its extension in files.types"));
+        assert!(!outcome(&server.get("/", &[]).await).1.contains("wp-config"));
+
+        server.rules(&source, &[("", json!({"files": {"types": {"phar": "application/octet-stream"}}}))]);
+        assert_eq!(server.get("/tool.phar", &[]).await.status, 200);
+        assert_eq!(server.get("/wp-config.php", &[]).await.status, 404);
+    }
+}

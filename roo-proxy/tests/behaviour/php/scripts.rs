@@ -224,3 +224,43 @@ async fn a_script_names_a_download_whose_directory_neither_serves_files_nor_runs
     ])
     .await;
 }
+
+#[tokio::test]
+async fn a_directory_that_htaccess_denies_is_not_served() {
+    let php = Php::start(&["index.php", "vendor/tool.php", "vendor/index.php"]);
+    for (path, content) in [
+        (".htaccess", "RewriteEngine On"),
+        ("vendor/.htaccess", "Require all denied"),
+        ("data/.htaccess", "Deny from all"),
+        ("data/public/.htaccess", "Allow from all"),
+        ("office/.htaccess", "Deny from all\nAllow from 192.0.2.1"),
+    ] {
+        php.write(path, content);
+    }
+    for path in ["a.txt", "data/pages/a.txt", "data/public/a.txt", "data2/a.txt", "office/a.txt"] {
+        php.write(path, "text");
+    }
+
+    php.expect(&[
+        ("GET /data/pages/a.txt", "404 file-not-found"),
+        ("POST /vendor/tool.php/a", "404 file-not-found"),
+        ("GET /vendor/", "/index.php -"),
+        ("GET /data/page-of-the-application", "/index.php -"),
+        ("GET /a.txt", "200 text"),
+        ("GET /data/public/a.txt", "200 text"),
+        ("GET /data2/a.txt", "200 text"),
+        ("GET /office/a.txt", "200 text"),
+    ])
+    .await;
+    let mut asked = roo_proxy::ExplainRequest::new(roo_proxy::Scheme::Http, super::HOST.parse().unwrap(), None);
+    asked.path = "/data/pages/a.txt".to_owned();
+    let explained = php.bench.control.explain_request(&asked).await;
+    assert!(explained.policies.last().unwrap().effect.contains("remove the .htaccess file"), "{explained:?}");
+
+    std::fs::remove_file(php.root.path().join("data/.htaccess")).unwrap();
+    let deadline = std::time::Instant::now() + crate::bench::SOON;
+    while super::body(&php.send("GET /data/pages/a.txt", "").await) != "text" {
+        assert!(std::time::Instant::now() < deadline, "the removed file still counts");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+}

@@ -1,4 +1,4 @@
-//! Walks the directories of routes, for links that leave the file roots and for `.htaccess` files that deny access.
+//! Finds the files in the directories of routes that are not served: links that leave the file roots, and downloads.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -8,18 +8,15 @@ use std::time::{Duration, Instant};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use roo_proxy::{Control, RouteDocument, RouteTable, RuleKey};
 
-use crate::input::{printable, text};
+use super::State;
+use crate::input::printable;
 
 /// For all directories together. Each is walked breadth first, so a limit leaves out the deepest entries.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const ENTRIES_MAX: usize = 50_000;
-/// Of each kind, for one directory.
+/// For one directory.
 const FINDINGS_MAX: usize = 20;
-const HTACCESS_BYTES_MAX: usize = 64 << 10;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-
-/// The start of the message about a link. Nodes send no kind with a finding, so these words identify it.
-pub(crate) const LINK: &str = "the link";
 
 pub(crate) struct WebRootProblem {
     pub(crate) rule: RuleKey,
@@ -31,6 +28,26 @@ impl fmt::Display for WebRootProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}; {}", self.message, self.fix)
     }
+}
+
+/// A warning for each route of another host that loses files, because `rule` has their directory in `accel_redirect`.
+pub(crate) fn hidden_by_downloads(state: &State, rule: &RuleKey) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for directory in state.table.document(rule).into_iter().flat_map(RouteDocument::accel_directories) {
+        let serves_parent = |other: &RuleKey| {
+            let served = state.table.document(other).and_then(RouteDocument::directory);
+            served.is_some_and(|served| directory.starts_with(served) && directory != served)
+        };
+        let others = state.rules().filter(|other| other.origin.host != rule.origin.host && serves_parent(other));
+        warnings.extend(others.take(FINDINGS_MAX).map(|other| {
+            format!(
+                "route {other} does not serve the files in {}, since route {rule} has that directory in accel_redirect; \
+                 if they are public, add a route that serves that directory itself",
+                printable(&directory.to_string_lossy())
+            )
+        }));
+    }
+    warnings
 }
 
 /// As [`check`], for the directories below this node's file roots. A disk that hangs gives no result.
@@ -69,43 +86,26 @@ struct WebRoot<'a> {
     rules: Vec<(&'a RuleKey, &'a RouteDocument)>,
 }
 
-#[derive(Default)]
-struct Walk {
-    /// The directories outside the file roots, each with a link that leads there.
-    targets: BTreeMap<PathBuf, PathBuf>,
-    /// The directories that `.htaccess` denies, each with a rule that serves a file of it.
-    denied: BTreeMap<PathBuf, RuleKey>,
-}
-
 impl WebRoot<'_> {
     fn problems(&self, file_roots: &[PathBuf], deadline: Instant) -> Vec<WebRootProblem> {
-        let Walk { targets, denied } = self.walk(file_roots, deadline);
+        let targets = self.outside_targets(file_roots, deadline);
         let shown = |path: &Path| printable(&self.directory.join(path).to_string_lossy());
         let outer = targets.iter().filter(|(own, _)| !own.ancestors().skip(1).any(|above| targets.contains_key(above)));
         let links = outer.take(FINDINGS_MAX).map(|(target, link)| WebRootProblem {
             rule: self.rules[0].0.clone(),
-            message: format!("{LINK} {} leads out of --file-roots, so it is not served", shown(link)),
+            message: format!("the link {} leads out of --file-roots, so it is not served", shown(link)),
             fix: format!("add {} to --file-roots, or hide its path if it is private", shown(target)),
         });
-        let denied = denied.into_iter().take(FINDINGS_MAX).map(|(directory, rule)| WebRootProblem {
-            message: format!("route {rule} serves the directory that {} denies", shown(&directory.join(".htaccess"))),
-            fix: format!(
-                "Roo does not read that file: run `roo route add '{}{}' --respond-status 404`",
-                rule.origin,
-                self.table.document(&rule).map(|route| url_path(&rule, route, &directory)).unwrap_or_default()
-            ),
-            rule,
-        });
-        links.chain(denied).collect()
+        links.collect()
     }
 
-    fn walk(&self, file_roots: &[PathBuf], deadline: Instant) -> Walk {
-        let mut walk = Walk::default();
+    /// The directories outside the file roots, each with a link that leads there.
+    fn outside_targets(&self, file_roots: &[PathBuf], deadline: Instant) -> BTreeMap<PathBuf, PathBuf> {
+        let mut targets = BTreeMap::new();
         let mut seen = BTreeSet::new();
         let mut entries_left = ENTRIES_MAX;
-        // Each with the outermost directory above it that is denied.
-        let mut open = VecDeque::from([(PathBuf::new(), None::<PathBuf>)]);
-        while let Some((directory, denied)) = open.pop_front() {
+        let mut open = VecDeque::from([PathBuf::new()]);
+        while let Some(directory) = open.pop_front() {
             if entries_left == 0 || Instant::now() > deadline {
                 break;
             }
@@ -116,8 +116,6 @@ impl WebRoot<'_> {
                 continue;
             }
 
-            let denied = denied.or_else(|| has_denying_htaccess(&real).then(|| directory.clone()));
-            let mut is_sampled = false;
             for entry in std::fs::read_dir(&real).into_iter().flatten().flatten().take(entries_left) {
                 entries_left -= 1;
                 let Ok(kind) = entry.file_type() else { continue };
@@ -138,20 +136,16 @@ impl WebRoot<'_> {
                     }
                     if !file_roots.iter().any(|root| target.starts_with(root)) {
                         let needed = target.parent().filter(|_| !is_directory).unwrap_or(&target);
-                        walk.targets.entry(needed.to_owned()).or_insert_with(|| path.clone());
+                        targets.entry(needed.to_owned()).or_insert_with(|| path.clone());
                     }
                 }
 
                 if is_directory {
-                    open.push_back((path, denied.clone()));
-                } else if let Some(denied) = denied.as_ref().filter(|_| !is_sampled) {
-                    is_sampled = true;
-                    let rule = self.serving(&path).find(|(_, route)| !route.refuses_strangers());
-                    walk.denied.extend(rule.map(|(rule, _)| (denied.clone(), rule.clone())));
+                    open.push_back(path);
                 }
             }
         }
-        walk
+        targets
     }
 
     /// The rules that get the request for a file, and have this directory.
@@ -171,31 +165,4 @@ impl WebRoot<'_> {
 fn url_path(rule: &RuleKey, route: &RouteDocument, file: &Path) -> String {
     let prefix = if route.settings().strip_prefix.is_some() { rule.path.without_final_slash() } else { "" };
     format!("{prefix}/{}", percent_encode(file.as_os_str().as_encoded_bytes(), ESCAPED))
-}
-
-fn has_denying_htaccess(directory: &Path) -> bool {
-    let file = directory.join(".htaccess");
-    // Opening a pipe would block.
-    file.is_file() && text::read_bytes(&file, HTACCESS_BYTES_MAX).is_ok_and(|it| denies_all(&text::decode_lossy(&it)))
-}
-
-/// Whether it denies the whole directory, without exceptions for some files.
-fn denies_all(htaccess: &str) -> bool {
-    let (mut denies, mut sections) = (false, Vec::<bool>::new());
-    for line in htaccess.to_ascii_lowercase().lines() {
-        let words: Vec<_> = line.split([' ', '\t', '"', '>']).filter(|word| !word.is_empty()).collect();
-        match words[..] {
-            ["deny", "from", "all"] | ["require", "all", "denied"] => {
-                denies |= sections.iter().all(|is_for_all| *is_for_all)
-            }
-            ["allow", "from", "all"] | ["require", "all", "granted"] => return false,
-            [end, ..] if end.starts_with("</") => sections.truncate(sections.len().saturating_sub(1)),
-            ["<ifmodule" | "<ifversion" | "<requireall", ..] | ["<files", "*"] | ["<filesmatch", ".*"] => {
-                sections.push(true)
-            }
-            [start, ..] if start.starts_with('<') => sections.push(false),
-            _ => {}
-        }
-    }
-    denies
 }

@@ -1,18 +1,23 @@
 //! `accel_redirect`: replaces an application's response by the file that its header `X-Accel-Redirect` names.
 //!
-//! As in nginx, the application's status and body are ignored, and only [some headers](KEPT_HEADERS) stay.
+//! The application's status and body are ignored. Its headers stay, except [some](is_dropped).
 
 use std::cmp::Reverse;
-use std::path::Path;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, EXPIRES, SET_COOKIE};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, EXPIRES, SET_COOKIE, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use percent_encoding::percent_decode;
 
 use super::disk::{Disk, FileLookup};
+use super::headers::SentFile;
 use super::response::{Presentation, Representation};
 use super::{NOT_FOUND, NOT_READABLE, UNAVAILABLE};
+use crate::codec::Kind;
 use crate::fields::keys;
 use crate::message::failure::Refusal;
 use crate::net::log_throttle::LogThrottle;
@@ -21,15 +26,39 @@ use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::policies::{Decision, Policy};
 use crate::pipeline::response::ResponseHead;
-use crate::route::files::accel_redirect::{X_ACCEL_REDIRECT, segments};
+use crate::route::files::accel_redirect::X_ACCEL_REDIRECT;
 use crate::route::files::directory::DiskError;
 use crate::route::files::media_type::{MediaType, MediaTypes};
+use crate::route::policy::Pattern;
 use crate::router::Entry;
 
-const KEPT_HEADERS: [HeaderName; 5] = [CONTENT_TYPE, CONTENT_DISPOSITION, SET_COOKIE, CACHE_CONTROL, EXPIRES];
+/// These describe the application's own body, which the file replaces.
+const BODY_HEADERS: [&str; 12] = [
+    "accept-ranges",
+    "content-digest",
+    "content-encoding",
+    "content-length",
+    "content-location",
+    "content-md5",
+    "content-range",
+    "digest",
+    "etag",
+    "last-modified",
+    "repr-digest",
+    "trailer",
+];
+
+/// Like `X-Accel-Redirect`, these say where the file is.
+const PATH_HEADERS: [&str; 3] = ["location", "x-sendfile", "x-lighttpd-send-file"];
 
 /// If the application states no lifetime. It has decided for one visitor, so no shared cache may keep the file.
 const PRIVATE: HeaderValue = HeaderValue::from_static("private, no-cache");
+
+const DENIED: Refusal = Refusal {
+    status: StatusCode::FORBIDDEN,
+    reason: "download-denied",
+    message: "the service named a file that accel_deny refuses",
+};
 
 const UNKNOWN_PREFIX: Refusal = Refusal {
     status: StatusCode::BAD_GATEWAY,
@@ -40,8 +69,12 @@ const UNKNOWN_PREFIX: Refusal = Refusal {
 struct AccelRedirect(Arc<Directories>);
 
 pub(in crate::pipeline) struct Directories {
-    /// The segments of each prefix, with its directory. The longest prefix is first.
-    by_prefix: Vec<(Vec<String>, Disk)>,
+    /// Each prefix with its directory. The longest prefix is first.
+    by_prefix: Vec<(PathBuf, Disk)>,
+    /// `accel_deny`.
+    denied: Option<Pattern>,
+    /// `files.index`.
+    indexes: Vec<String>,
     types: MediaTypes,
     warnings: LogThrottle,
 }
@@ -57,16 +90,20 @@ pub(in crate::pipeline) struct Download {
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let mut by_prefix = Vec::new();
     for (prefix, directory) in entry.route.get(keys::ACCEL_REDIRECT) {
-        let prefix: Vec<String> = segments(&prefix).map(str::to_owned).collect();
-        by_prefix.push((prefix, Disk::for_accel_redirect(Path::new(&directory), entry)));
+        by_prefix.push((PathBuf::from(prefix), Disk::for_accel_redirect(Path::new(&directory), entry)));
     }
     if by_prefix.is_empty() {
         return None;
     }
 
-    by_prefix.sort_by_key(|(prefix, _)| Reverse(prefix.len()));
-    let types = MediaTypes::new(entry.route.get(keys::FILES_TYPES));
-    Some(Box::new(AccelRedirect(Arc::new(Directories { by_prefix, types, warnings: LogThrottle::default() }))))
+    by_prefix.sort_by_key(|(prefix, _)| Reverse(prefix.components().count()));
+    Some(Box::new(AccelRedirect(Arc::new(Directories {
+        by_prefix,
+        denied: entry.route.get(keys::ACCEL_DENY),
+        indexes: entry.route.get(keys::FILES_INDEX),
+        types: MediaTypes::new(entry.route.get(keys::FILES_TYPES)),
+        warnings: LogThrottle::with_burst(Duration::from_mins(1), 10),
+    }))))
 }
 
 impl Policy for AccelRedirect {
@@ -75,6 +112,9 @@ impl Policy for AccelRedirect {
         let prefixes = Vec::from_iter(directories.map(|(prefix, directory)| format!("{prefix} ({directory})")));
         let effect = format!("sends the file that X-Accel-Redirect names below {}", listed(&prefixes));
         explainer.response_effect("accel_redirect", effect);
+        if let Some(denied) = &self.0.denied {
+            explainer.response_effect("accel_deny", format!("answers 403 if that path matches {}", denied.as_str()));
+        }
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
@@ -90,11 +130,15 @@ impl Download {
         let target = response.header(&X_ACCEL_REDIRECT).next()?.to_vec();
 
         let mut headers = HeaderMap::new();
-        for name in &KEPT_HEADERS {
+        for field in response.original.iter() {
             // An application sends an empty `Content-Type` to have the type chosen by the file's name.
-            let values = response.header(name).filter(|value| !value.is_empty());
-            for value in values.filter_map(|value| HeaderValue::from_bytes(value).ok()) {
-                headers.append(name.clone(), value);
+            if field.value.is_empty() || field.kind == Kind::Hop || response.original.is_nominated(field.name) {
+                continue;
+            }
+            if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(field.name), HeaderValue::from_bytes(field.value))
+                && !is_dropped(&name)
+            {
+                headers.append(name, value);
             }
         }
         Some(Download { directories: directories.clone(), target, headers })
@@ -103,37 +147,78 @@ impl Download {
     /// The response with the file, or else a refusal. A large body goes to `context`.
     pub(in crate::pipeline) async fn serve(self, context: &mut RequestContext<'_>) -> LocalReply {
         let mut reply = match self.open(context).await {
-            Ok((path, file)) => self.reply_with_file(context, &path, file),
+            Ok((path, file)) => self.reply_with_file(context, &path.to_string_lossy(), file),
             Err(refusal) => context.refuse(refusal),
         };
-        // Also with an error, because the application may have renewed a session.
-        self.copy_header(SET_COOKIE, reply.response.headers_mut());
+
+        // An error, such as a 404 or a 416, does not get the headers that describe the file.
+        let has_file = reply.response.status().as_u16() < 400;
+        let headers = reply.response.headers_mut();
+        for (name, value) in &self.headers {
+            if has_file && name != CONTENT_TYPE || goes_with_errors(name) {
+                headers.append(name, value.clone());
+            }
+        }
+        if has_file {
+            if !headers.contains_key(EXPIRES) {
+                headers.entry(CACHE_CONTROL).or_insert(PRIVATE);
+            }
+            context.keep(SentFile::Download);
+        }
         reply
     }
 
     /// The file, with its path relative to its directory.
-    async fn open(&self, context: &RequestContext<'_>) -> Result<(String, Representation), &'static Refusal> {
-        let path = decoded_path(&self.target).ok_or(&NOT_FOUND)?;
-        let Some((disk, path)) = self.directories.find(&path) else {
+    async fn open(&self, context: &RequestContext<'_>) -> Result<(PathBuf, Representation), &'static Refusal> {
+        let decoded: Vec<u8> = percent_decode(without_query(&self.target)).collect();
+        let Some(path) = normalized(&decoded) else {
+            self.warn(context, "the path has .. or a null byte: correct the application");
+            return Err(&NOT_FOUND);
+        };
+        let Some((prefix, disk)) = self.directories.by_prefix.iter().find(|(prefix, _)| path.starts_with(prefix))
+        else {
             self.warn(context, "no prefix of accel_redirect matches: add the prefix, or correct the application");
             return Err(&UNKNOWN_PREFIX);
         };
 
-        let shared = &context.client.worker.shared;
-        let error = match disk.file(shared, &path).await {
-            Ok(FileLookup::Found(file)) => return Ok((path, file)),
-            // A missing directory is an error, and no 404.
-            Ok(FileLookup::NoFile | FileLookup::NoSuchPath) => match disk.kind(shared, "").await {
-                Ok(_) => return Err(&NOT_FOUND),
-                Err(error) => error,
-            },
-            Err(DiskError::NotReadable) => return Err(&NOT_READABLE),
-            Err(error) => error,
+        let candidates = match decoded.ends_with(b"/") {
+            true => self.directories.indexes.iter().map(|index| path.join(index)).collect(),
+            false => vec![path],
         };
-        self.warn(context, &format!("its directory in accel_redirect cannot be served: {error}: {}", error.fix()));
-        Err(&UNAVAILABLE)
+        let shared = &context.client.worker.shared;
+        for candidate in candidates {
+            if self.directories.denies(&candidate) {
+                self.warn(context, "accel_deny matches the path: change that field, or correct the application");
+                return Err(&DENIED);
+            }
+
+            let path = candidate.strip_prefix(prefix).map_err(|_| &NOT_FOUND)?;
+            match disk.file_in_any_encoding(shared, path).await {
+                Ok(FileLookup::Found(file)) => return Ok((path.to_owned(), file)),
+                Ok(_) => {}
+                Err(error) => return Err(self.refusal(context, &error)),
+            }
+        }
+
+        // A missing directory is an error, and no 404.
+        disk.kind(shared, "").await.map_err(|error| self.refusal(context, &error))?;
+        self.warn(
+            context,
+            "there is no such file: check the prefix's directory in accel_redirect, and the application",
+        );
+        Err(&NOT_FOUND)
     }
 
+    fn refusal(&self, context: &RequestContext<'_>, error: &DiskError) -> &'static Refusal {
+        if matches!(error, DiskError::NotReadable) {
+            self.warn(context, &format!("{error}: {}", error.fix()));
+            return &NOT_READABLE;
+        }
+        self.warn(context, &format!("its directory in accel_redirect cannot be served: {error}: {}", error.fix()));
+        &UNAVAILABLE
+    }
+
+    /// Without `Cache-Control`, unless it is an error.
     fn reply_with_file(&self, context: &mut RequestContext<'_>, path: &str, file: Representation) -> LocalReply {
         let media_type = self.headers.get(CONTENT_TYPE).or_else(|| self.directories.types.of(path)).cloned();
         let presentation = Presentation {
@@ -143,26 +228,12 @@ impl Download {
             is_immutable: false,
             is_404_page: false,
         };
-        let mut response = file.respond(context, presentation);
 
-        // The application's headers describe the file, so they do not go with a 412 or a 416.
+        let mut response = file.respond(context, presentation);
         if !response.status().is_client_error() {
-            let headers = response.headers_mut();
-            headers.remove(CACHE_CONTROL);
-            for name in [CONTENT_DISPOSITION, CACHE_CONTROL, EXPIRES] {
-                self.copy_header(name, headers);
-            }
-            if !headers.contains_key(EXPIRES) {
-                headers.entry(CACHE_CONTROL).or_insert(PRIVATE);
-            }
+            response.headers_mut().remove(CACHE_CONTROL);
         }
         LocalReply { response: Box::new(response), reason: None }
-    }
-
-    fn copy_header(&self, name: HeaderName, to: &mut HeaderMap) {
-        for value in self.headers.get_all(&name) {
-            to.append(name.clone(), value.clone());
-        }
     }
 
     #[cold]
@@ -175,21 +246,28 @@ impl Download {
 }
 
 impl Directories {
-    /// The directory of the longest prefix of a decoded path, and the rest of the path.
-    fn find(&self, path: &str) -> Option<(&Disk, String)> {
-        let names: Vec<&str> = segments(path.strip_prefix('/')?).collect();
-        self.by_prefix.iter().find_map(|(prefix, disk)| {
-            let (start, rest) = names.split_at_checked(prefix.len())?;
-            (start == prefix).then(|| (disk, rest.join("/")))
-        })
+    fn denies(&self, path: &Path) -> bool {
+        // `.` in an expression matches only characters, so a name in another encoding must not be matched as bytes.
+        self.denied.as_ref().is_some_and(|denied| denied.regex().is_match(path.to_string_lossy().as_bytes()))
     }
 }
 
-/// `None` if the path cannot name a file below any directory.
-fn decoded_path(target: &[u8]) -> Option<String> {
-    let path = percent_decode(without_query(target)).decode_utf8().ok()?;
-    let is_safe = !path.contains('\0') && segments(&path).all(|segment| segment != "..");
-    is_safe.then(|| path.into_owned())
+/// Whether a header of the application does not go with the file. Hop-by-hop headers are removed from every reply.
+fn is_dropped(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    BODY_HEADERS.contains(&name) || PATH_HEADERS.contains(&name) || name.starts_with("x-accel-")
+}
+
+/// The application may have renewed a session, and a script of another origin needs CORS headers to read the status.
+fn goes_with_errors(name: &HeaderName) -> bool {
+    name == SET_COOKIE || name == VARY || name.as_str().starts_with("access-control-")
+}
+
+/// A decoded path without empty and `.` segments. `None` if it cannot name a file below any directory.
+fn normalized(path: &[u8]) -> Option<PathBuf> {
+    let components = Path::new(OsStr::from_bytes(path)).components();
+    let is_safe = !path.contains(&0) && components.clone().all(|it| it != Component::ParentDir);
+    is_safe.then(|| components.collect())
 }
 
 fn without_query(target: &[u8]) -> &[u8] {

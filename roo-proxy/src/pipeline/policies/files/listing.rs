@@ -42,7 +42,8 @@ impl Search<'_> {
         }
 
         for (place, (name, size)) in entries.iter().take(ENTRIES_MAX).enumerate() {
-            if self.check(|aliases| aliases.of_file(Role::Tried, &[directory, name].concat())).is_none() {
+            let path = [directory, name].concat();
+            if !self.files.hides_source(&path) && self.check(|aliases| aliases.of_file(Role::Tried, &path)).is_none() {
                 page += &row(name, *size);
             }
             if (place + 1).is_multiple_of(TURN_ENTRIES) {

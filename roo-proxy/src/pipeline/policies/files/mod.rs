@@ -8,15 +8,19 @@ pub(super) mod conditions;
 mod disk;
 mod excepted_files;
 mod exceptions;
+pub(super) mod headers;
 mod listing;
 mod order;
 mod response;
 mod script;
 mod search;
 mod source;
+mod withheld;
 
 use std::net::IpAddr;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use http::header::{ALLOW, CACHE_CONTROL};
@@ -24,16 +28,17 @@ use http::{HeaderValue, StatusCode};
 
 use self::disk::Disk;
 pub(super) use self::exceptions::compile_trial;
+use self::headers::SentFile;
 use self::order::{Role, Step};
 use self::response::Presentation;
 use self::script::Scripts;
 use self::search::{Found, Search};
-use super::header_values::Templates;
 use super::{Decision, Policy, redirect};
 use crate::codec::{Request, items};
 use crate::fields::keys;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
+use crate::net::log_throttle::LogThrottle;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect};
 use crate::pipeline::response::ResponseHead;
@@ -41,7 +46,7 @@ use crate::route::Access;
 use crate::route::files::FileSource;
 use crate::route::files::directory::DiskError;
 use crate::route::files::media_type::{MediaType, MediaTypes};
-use crate::route::policy::HeaderRules;
+use crate::route::files::path::is_script_source;
 use crate::router::index::AMBIGUOUS_PATH;
 use crate::router::spelling::below;
 use crate::router::{Entry, RouteTable};
@@ -77,42 +82,54 @@ struct Files {
     source: Option<FileSource>,
     disk: Option<Disk>,
     scripts: Option<Scripts>,
-    /// Whether `to` is a server, so that no PHP source is served.
+    /// Whether `to` is a server.
     has_upstream: bool,
     steps: Vec<Step>,
     /// Without the first slash.
     immutable: Vec<String>,
     types: MediaTypes,
-    /// `files.headers`.
-    headers: Option<(HeaderRules, Option<Templates>)>,
+    /// Whether the route has `files.headers`.
+    has_headers: bool,
     access: Access,
     /// Whether the log already says why the source is unavailable.
     is_reported: AtomicBool,
+    withheld_log: LogThrottle,
 }
-
-/// Marks a request whose response gets `files.headers`.
-struct OwnFile;
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     Some(Box::new(Files::of(entry)?))
 }
 
-/// What the rule finds for a request whose path and query are `target` after rewrites.
+/// What the rule finds for a request whose path and query are `target` after rewrites. Without a [`Lookup`], the request
+/// goes to the upstream.
 pub(crate) async fn explain_lookup(
     (entry, shared): (&Entry, &Shared),
     table: &RouteTable,
     request: &Request<'_>,
     target: &str,
     client: Option<IpAddr>,
-) -> Option<(PolicyEffect, Lookup)> {
+) -> Option<(PolicyEffect, Option<Lookup>)> {
     let files = &Files { is_reported: true.into(), ..Files::of(entry)? };
     let headers = &HeaderEdits::default();
     let changed = Some(target).filter(|target| *target != request.path);
-    let search = Search { files, shared, table: Some(table), entry, request, headers, changed, client };
+    let search = Search {
+        files,
+        shared,
+        table: Some(table),
+        entry,
+        request,
+        headers,
+        changed,
+        client,
+        withheld: OnceLock::new(),
+    };
     let name = search.name(search.path());
 
-    let (policy, effect, lookup) = match search.run(name.as_deref()).await {
-        Ok(Found::Nothing) => return None,
+    let found = search.run(name.as_deref()).await;
+    let withheld = search.withheld.get().map(|(path, reason)| format!("/{path} {}: {}", reason.cause(), reason.fix()));
+
+    let (policy, effect, lookup) = match found {
+        Ok(Found::Nothing) => return Some((PolicyEffect { policy: "files.root".to_owned(), effect: withheld? }, None)),
         Ok(Found::File(Role::NotFound, path, _)) => {
             ("files", format!("answers 404 with /{path}"), Lookup::Reply(NOT_FOUND.status))
         }
@@ -145,7 +162,11 @@ pub(crate) async fn explain_lookup(
         }
     };
 
-    Some((PolicyEffect { policy: policy.to_owned(), effect }, lookup))
+    let effect = match withheld {
+        Some(withheld) => format!("{effect}; {withheld}"),
+        None => effect,
+    };
+    Some((PolicyEffect { policy: policy.to_owned(), effect }, Some(lookup)))
 }
 
 impl Policy for Files {
@@ -161,15 +182,7 @@ impl Policy for Files {
         decide(self.serve(context))
     }
 
-    fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
-        if let Some((rules, templates)) = self.headers.as_ref().filter(|_| context.kept::<OwnFile>().is_some()) {
-            rules.remove.iter().for_each(|name| response.headers.remove(name.clone()));
-            rules.set.iter().for_each(|(name, value)| response.headers.set(name.clone(), value.clone()));
-            if let Some(templates) = templates {
-                let values = templates.values(context).unwrap_or_else(|| templates.fixed_values());
-                templates.apply(values, &mut response.headers);
-            }
-        }
+    fn on_response(&self, _context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
         // A lifetime from the route is meant for the files, and would make caches keep an error.
         let is_lifetime = |item: &[u8]| {
             let item = item.to_ascii_lowercase();
@@ -199,16 +212,10 @@ impl Files {
                 .map(|path| path.trim_start_matches('/').into())
                 .collect(),
             types: MediaTypes::new(route.get(keys::FILES_TYPES)),
-            headers: route.has(keys::FILES_HEADERS).then(|| {
-                let (removed, set): (Vec<_>, _) =
-                    route.get(keys::FILES_HEADERS).into_iter().partition(|(_, value)| value.is_empty());
-                let remove = removed.into_iter().map(|(name, _)| name).collect();
-                let mut rules = HeaderRules { set, remove, ..HeaderRules::default() };
-                let templates = Templates::take(&mut rules);
-                (rules, templates)
-            }),
+            has_headers: route.has(keys::FILES_HEADERS),
             access: route.access(),
             is_reported: AtomicBool::new(false),
+            withheld_log: LogThrottle::with_burst(Duration::from_mins(1), 5),
         })
     }
 
@@ -217,6 +224,10 @@ impl Files {
         let search = Search::of(self, context, context.edits.path.as_deref());
         let name = search.name(search.path());
         let found = search.run(name.as_deref()).await;
+        if let Some((path, reason)) = search.withheld.get().filter(|_| self.withheld_log.allows()) {
+            let route = &context.entry.origin;
+            tracing::info!(%route, ?path, fix = reason.fix(), "a file was not served because it {}", reason.cause());
+        }
 
         match found {
             Ok(Found::File(role, path, file)) => {
@@ -256,23 +267,33 @@ impl Files {
     }
 
     fn mark_as_own(&self, context: &mut RequestContext<'_>) {
-        if self.headers.is_some() {
-            context.keep(OwnFile);
+        if self.has_headers {
+            context.keep(SentFile::Requested);
         }
+    }
+
+    fn is_immutable(&self, path: &str) -> bool {
+        self.immutable.iter().any(|prefix| prefix.is_empty() || below(path, prefix).is_some())
+    }
+
+    /// Whether a file that would be sent may be PHP source. Documentation and mirrors have pages and assets with names
+    /// such as `function.phpinfo.html` and `mode.php.js`, and `files.types` names files that are meant as downloads.
+    fn hides_source(&self, path: &str) -> bool {
+        let is_page_or_asset =
+            |it: MediaType| it.is_html() || it.is_page_code() || it.is_media() || it.name == "application/json";
+        is_script_source(path) && !is_page_or_asset(MediaType::of(path)) && self.types.of(path).is_none()
     }
 
     fn presentation(&self, role: Role, path: &str) -> Presentation {
         let path = if role == Role::Listing { ".html" } else { path };
         let built_in = MediaType::of(path);
         let own = self.types.of(path).filter(|_| role != Role::Listing);
-        let covers = |prefix: &String| prefix.is_empty() || below(path, prefix).is_some();
         Presentation {
             media_type: own.cloned().unwrap_or_else(|| HeaderValue::from_static(built_in.name)),
             varies_by_encoding: built_in.is_compressible,
             varies_by_accept: matches!(role, Role::Fallback | Role::NotFound)
                 && self.steps.iter().any(|step| step.role == Role::Fallback),
-            is_immutable: matches!(role, Role::Requested | Role::Index | Role::Tried)
-                && self.immutable.iter().any(covers),
+            is_immutable: matches!(role, Role::Requested | Role::Index | Role::Tried) && self.is_immutable(path),
             is_404_page: role == Role::NotFound,
         }
     }

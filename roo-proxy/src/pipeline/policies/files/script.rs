@@ -10,6 +10,7 @@ use super::disk::Kind;
 use super::excepted_files::ExceptedScript;
 use super::order::{Role, Step};
 use super::search::{Found, Search};
+use super::withheld::Withheld;
 use super::{NOT_FOUND, without_query};
 use crate::fields::keys;
 use crate::forward::fastcgi::Script;
@@ -102,9 +103,18 @@ impl Scripts {
     /// If Roo does not even have the index script, it takes the route's word for a script that is named in full.
     async fn exists(&self, search: &Search<'_>, role: Role, file: &str) -> Result<bool> {
         let index = &self.application.index;
-        if search.kind(file).await? == Kind::File || search.files.disk.is_none() && file == index {
+        if search.kind(file).await? == Kind::File {
+            // The route names a fixed script on purpose.
+            let refusal = |error| search.files.refusal(search.entry, &error);
+            if role == Role::Fixed || !search.htaccess_denies(file).await.map_err(refusal)? {
+                return Ok(true);
+            }
+            return search.withhold(role, file, Withheld::Htaccess).map(|()| false);
+        }
+        if search.files.disk.is_none() && file == index {
             return Ok(true);
         }
+
         // For a missing `/x.jpg/y.php`, PHP would run `/x.jpg`.
         let may_be_in_file = file.rsplit_once('/').is_some_and(|(directory, _)| directory.contains('.'));
         let is_listed = self.lists_remote_scripts && matches!(role, Role::Requested | Role::Fixed) && !may_be_in_file;

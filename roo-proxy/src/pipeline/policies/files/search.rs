@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
 use http::header::ACCEPT;
@@ -12,6 +12,7 @@ use super::order::Role;
 use super::response::Representation;
 use super::script::{ScriptCall, ScriptLookup};
 use super::source::Source;
+use super::withheld::Withheld;
 use super::{Files, NO_ROOT, NOT_FOUND, WRONG_METHOD, without_query};
 use crate::codec::{self, Request};
 use crate::message::failure::Refusal;
@@ -36,6 +37,8 @@ pub(super) struct Search<'a> {
     /// The path and query after `strip_prefix` and `rewrite`, if they change it.
     pub(super) changed: Option<&'a str>,
     pub(super) client: Option<IpAddr>,
+    /// The first file that exists and is not served, with the reason.
+    pub(super) withheld: OnceLock<(String, Withheld)>,
 }
 
 pub(super) enum Found<'a> {
@@ -54,7 +57,7 @@ impl<'a> Search<'a> {
     pub(super) fn of(files: &'a Files, context: &'a RequestContext<'_>, changed: Option<&'a str>) -> Search<'a> {
         let (shared, headers) = (&context.client.worker.shared, &context.edits.headers);
         let (entry, request, client) = (context.entry, context.request, Some(context.client_ip()));
-        Search { files, shared, table: None, entry, request, headers, changed, client }
+        Search { files, shared, table: None, entry, request, headers, changed, client, withheld: OnceLock::new() }
     }
 
     pub(super) fn target(&self) -> &'a str {
@@ -126,6 +129,7 @@ impl<'a> Search<'a> {
                 (Some(file), _, Some(own)) => match self.open(own, step.role, &file).await {
                     Ok(FileLookup::Found(content)) => return Ok(self.found(step.role, file, content)),
                     Ok(FileLookup::NoSuchPath) if step.role == Role::Requested => is_path_missing = true,
+                    Ok(FileLookup::Withheld(reason)) => self.withhold(step.role, &file, reason)?,
                     Ok(_) => {}
                     Err(error) => match files.refusal(self.entry, &error) {
                         _ if files.has_upstream => source = None,
@@ -168,11 +172,36 @@ impl<'a> Search<'a> {
     }
 
     async fn open(&self, source: Source<'_>, role: Role, path: &str) -> Result<FileLookup, DiskError> {
-        match role {
-            Role::Listing => Box::pin(self.listing(source, path)).await.map(FileLookup::from),
-            Role::Fallback if !self.wants_page() => Ok(FileLookup::NoFile),
-            _ if self.files.has_upstream && is_script_source(path) => Ok(FileLookup::NoFile),
-            _ => source.file(self, path).await,
+        let found = match role {
+            Role::Listing => return Box::pin(self.listing(source, path)).await.map(FileLookup::from),
+            Role::Fallback if !self.wants_page() => return Ok(FileLookup::NoFile),
+            // The application runs such a file, or answers for it.
+            _ if self.files.has_upstream && is_script_source(path) => return Ok(FileLookup::NoFile),
+            _ => source.file(self, path).await?,
+        };
+
+        Ok(match found {
+            FileLookup::Found(_) if self.files.hides_source(path) => FileLookup::Withheld(Withheld::ScriptSource),
+            FileLookup::Found(_) if self.htaccess_denies(path).await? => FileLookup::Withheld(Withheld::Htaccess),
+            found => found,
+        })
+    }
+
+    /// Only a PHP route obeys `.htaccess`.
+    pub(super) async fn htaccess_denies(&self, path: &str) -> Result<bool, DiskError> {
+        match &self.files.disk {
+            Some(disk) if self.files.scripts.is_some() => disk.htaccess_denies(path).await,
+            _ => Ok(false),
+        }
+    }
+
+    /// Notes a file that is not served. It counts as missing, and the search goes on. But as in Apache, a request that
+    /// names a denied file does not reach the application.
+    pub(super) fn withhold(&self, role: Role, path: &str, reason: Withheld) -> Result<(), &'static Refusal> {
+        self.withheld.get_or_init(|| (path.to_owned(), reason));
+        match (role, reason) {
+            (Role::Requested, Withheld::Htaccess) => Err(&NOT_FOUND),
+            _ => Ok(()),
         }
     }
 

@@ -6,6 +6,7 @@ use super::body::Body;
 use super::disk::{Disk, FileLookup, Kind};
 use super::response::Representation;
 use super::search::Search;
+use super::withheld::Withheld;
 use crate::pipeline::policies::compress::encoding::Encoding;
 use crate::route::files::Site;
 use crate::route::files::directory::DiskError;
@@ -25,7 +26,15 @@ impl Source<'_> {
         let accepted = || Encoding::accepted(search.header(&ACCEPT_ENCODING).filter(|_| is_whole()));
         match self {
             Source::Site(site) => {
-                let Some(file) = site.file(path) else { return Ok(FileLookup::NoFile) };
+                let Some(file) = site.file(path).or_else(|| site.deleted_file(path)) else {
+                    return Ok(FileLookup::NoFile);
+                };
+                // An open page may still need its scripts, but a deleted document must be gone at once.
+                if site.file(path).is_none() && !MediaType::of(path).is_page_code() && !search.files.is_immutable(path)
+                {
+                    return Ok(FileLookup::Withheld(Withheld::Deleted));
+                }
+
                 let variant = accepted().find_map(|encoding| Some((Some(encoding), file.variant(encoding.name())?)));
                 let (encoding, content) = variant.unwrap_or((None, &file.identity));
                 let (body, length, tag) = (Body::Memory(content.chunks.clone()), content.length, content.tag.clone());

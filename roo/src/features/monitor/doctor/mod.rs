@@ -169,7 +169,7 @@ impl Report {
     fn into_findings(self) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.unpublished_ports.into_iter().map(published::with_id));
         findings.extend(self.relayed_visitors.into_iter().map(relays::with_id));
-        findings.extend(self.web_roots.into_iter().map(with_web_root_id));
+        findings.extend(self.web_roots.into_iter().map(|finding| finding.acceptable(Some("link"))));
         findings.extend(self.slow_disk.map(|finding| finding.acceptable(Some("slow"))));
         findings.extend(self.descriptors.map(|finding| finding.acceptable(None)));
         findings
@@ -266,19 +266,13 @@ impl Monitor {
     }
 }
 
-/// A finding for each link and `.htaccess` file that needs attention on this node.
+/// A finding for each link that needs attention on this node.
 async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
     let state = monitor.routes.state();
     let rules = state.rules().collect();
     let finding =
         |it: web_root::WebRootProblem| Finding::new(Check::Route, Severity::Warning, it.message, it.fix).about(it.rule);
     web_root::check_on_node(&monitor.control, &state.table, rules).await.into_iter().map(finding).collect()
-}
-
-/// An accepted link, which is not served, must not hide a private directory that is served.
-fn with_web_root_id(finding: Finding) -> Finding {
-    let kind = if finding.message.starts_with(web_root::LINK) { "link" } else { "files" };
-    finding.acceptable(Some(kind))
 }
 
 /// A finding for each excepted path at which a script runs without the policy. That may be intended, so it needs no attention.

@@ -98,6 +98,7 @@ async fn file_warnings(api: &RoutesApi, rights: &Rights, applied: &Applied) -> V
     let state = api.routes.state_after(&keys::rule(first), Revision(revision)).await;
     let warnings = rules.iter().map(|rule| route_write::files_warning(&api.control, rule, state.table.document(rule)));
     let warnings = futures_util::future::join_all(warnings).await.into_iter().flatten();
+    let warnings = warnings.chain(rules.iter().flat_map(|rule| web_root::hidden_by_downloads(&state, rule)));
     let walked = if rights.admin { rules.clone() } else { Vec::new() };
     let problems = web_root::check_on_node(&api.control, &state.table, walked).await;
     warnings.chain(problems.iter().map(ToString::to_string)).take(FILE_WARNINGS_MAX).collect()

@@ -20,6 +20,7 @@ use crate::route::files::directory::{DiskError, FOR_READING, open_directory, rea
 use crate::route::files::is_served;
 use crate::route::files::path::FileTest;
 use crate::route::files::site::entity_tag;
+use crate::router::DownloadPaths;
 
 /// A younger file is not cached and has no `Last-Modified`: it may change again within the second, and `Date` lags by up to one.
 const AGE_MIN: Duration = Duration::from_secs(2);
@@ -43,6 +44,7 @@ pub(super) struct Lookup {
     directory: Arc<Directory>,
     roots: Arc<Vec<PathBuf>>,
     is_private: Option<FileTest>,
+    downloads: Option<Arc<DownloadPaths>>,
 }
 
 impl Lookup {
@@ -50,21 +52,22 @@ impl Lookup {
         roots: Arc<Vec<PathBuf>>,
         directory: Arc<Directory>,
         is_private: Option<FileTest>,
+        downloads: Option<Arc<DownloadPaths>>,
     ) -> Result<Lookup, DiskError> {
         let opened = open_directory(&roots, Path::new(&directory.path), ResolveFlags::empty())?;
         directory.check_for_link(ResolveFlags::NO_SYMLINKS);
-        Ok(Lookup { opened, directory, roots, is_private })
+        Ok(Lookup { opened, directory, roots, is_private, downloads })
     }
 
-    pub(super) fn real_path(&self, path: &str) -> Result<PathBuf, DiskError> {
+    pub(super) fn real_path(&self, path: &Path) -> Result<PathBuf, DiskError> {
         Ok(Path::new(&self.directory.path).join(path).canonicalize()?)
     }
 
-    pub(super) fn kind(&self, path: &str) -> Result<Kind, DiskError> {
+    pub(super) fn kind(&self, path: &Path) -> Result<Kind, DiskError> {
         Ok(self.open(path, OFlags::PATH)?.map_or(Kind::Missing, |(_, metadata)| Status::of(&metadata).kind))
     }
 
-    pub(super) fn exists(&self, path: &str) -> Result<bool, DiskError> {
+    pub(super) fn exists(&self, path: &Path) -> Result<bool, DiskError> {
         let opened = self.directory.open(&self.roots, &self.opened, (path, false), OFlags::PATH, ResolveFlags::empty());
         Ok(!matches!(opened, Err(Errno::NOENT | Errno::NOTDIR)))
     }
@@ -73,7 +76,7 @@ impl Lookup {
     ///
     /// A small file is read at once, and tagged by its content, which is the same on every node. The tag of a large one includes the
     /// time of its last status change, because reproducible builds keep size and modification time.
-    pub(super) fn file(&self, path: &str) -> Result<Option<(Representation, Option<Status>)>, DiskError> {
+    pub(super) fn file(&self, path: &Path) -> Result<Option<(Representation, Option<Status>)>, DiskError> {
         let now = SystemTime::now();
         let if_old = |seconds: i64| {
             let time = UNIX_EPOCH.checked_add(Duration::from_secs(seconds.try_into().ok()?))?;
@@ -98,18 +101,18 @@ impl Lookup {
         Ok(Some((file, is_stable.then(|| Status::of(&metadata)))))
     }
 
-    /// The names and sizes of the entries that may be served, and at most one more than [`ENTRIES_MAX`]. `path` is empty or
-    /// ends with a slash, as does the name of a directory.
-    pub(super) fn list(&self, path: &str) -> Result<Vec<(String, u64)>, DiskError> {
+    /// The names and sizes of the entries that may be served, and at most one more than [`ENTRIES_MAX`]. The name of a
+    /// directory ends with a slash.
+    pub(super) fn list(&self, path: &Path) -> Result<Vec<(String, u64)>, DiskError> {
         let mut entries = Vec::new();
         let Some((directory, _)) = self.open_public(path)? else { return Ok(entries) };
         for entry in Dir::new(directory)? {
             let entry = entry?;
             let Some(name) = entry.file_name().to_str().ok().filter(|name| is_served(name)) else { continue };
-            match self.open_public(&format!("{path}{name}")) {
+            match self.open_public(&path.join(name)) {
                 Ok(Some((_, metadata))) if metadata.is_dir() => entries.push((format!("{name}/"), 0)),
                 Ok(Some((_, metadata))) => entries.push((name.to_owned(), metadata.len())),
-                Ok(None) | Err(DiskError::NotReadable) => {}
+                Ok(None) | Err(DiskError::NotReadable | DiskError::InDownloads) => {}
                 Err(error) => return Err(error),
             }
             if entries.len() > ENTRIES_MAX {
@@ -119,16 +122,20 @@ impl Lookup {
         Ok(entries)
     }
 
-    fn open_public(&self, path: &str) -> Result<Option<(File, Metadata)>, DiskError> {
+    fn open_public(&self, path: &Path) -> Result<Option<(File, Metadata)>, DiskError> {
         let opened = self.open(path, FOR_READING)?;
         let (Some((file, _)), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
-        let location = real_path(file).or_else(|_| self.real_path(path))?;
-        Ok(if is_private(&location, file) { None } else { opened })
+        Ok(if is_private(&self.real_path_of(file, path)?, file) { None } else { opened })
+    }
+
+    /// `file` was opened by `path`, which is only needed without `/proc`.
+    fn real_path_of(&self, file: &File, path: &Path) -> Result<PathBuf, DiskError> {
+        real_path(file).or_else(|_| self.real_path(path))
     }
 
     /// `None` unless it is a regular file or a directory.
-    fn open(&self, path: &str, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
-        let is_script = flags == OFlags::PATH && path.ends_with(SCRIPT_SUFFIX);
+    fn open(&self, path: &Path, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
+        let is_script = flags == OFlags::PATH && path.to_str().is_some_and(|path| path.ends_with(SCRIPT_SUFFIX));
         let file = match self.directory.open(&self.roots, &self.opened, (path, is_script), flags, ResolveFlags::empty())
         {
             Ok(file) => File::from(outside_reserve(file)?),
@@ -142,6 +149,14 @@ impl Lookup {
             Err(Errno::ACCESS) => return Err(DiskError::NotReadable),
             Err(errno) => return Err(errno.into()),
         };
+
+        if let Some(downloads) = &self.downloads {
+            let paths = [Path::new(&self.directory.path).join(path), self.real_path_of(&file, path)?];
+            if paths.iter().any(|path| self.directory.hides(downloads, path)) {
+                return Err(DiskError::InDownloads);
+            }
+        }
+
         let metadata = file.metadata()?;
         Ok((metadata.is_file() || metadata.is_dir()).then_some((file, metadata)))
     }

@@ -7,6 +7,7 @@
 //! follows no link (`route::files::walk`).
 
 mod cache;
+mod htaccess;
 mod lookup;
 mod read;
 
@@ -24,6 +25,7 @@ use self::lookup::Lookup;
 pub(super) use self::read::OpenFile;
 use super::body::Body;
 use super::response::Representation;
+use super::withheld::Withheld;
 use crate::fields::keys;
 use crate::net::descriptors::outside_reserve;
 use crate::net::log_throttle::LogThrottle;
@@ -32,7 +34,7 @@ use crate::route::files::directory::{
     BENEATH, DiskError, FOR_READING, OPENAT2_FIX, blocking, open, open_directory, open_following, real_path,
 };
 use crate::route::files::walk::has_openat2;
-use crate::router::Entry;
+use crate::router::{DownloadPaths, Entry};
 use crate::worker::shared::Shared;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,6 +56,7 @@ pub(super) enum FileLookup {
     NoSuchPath,
     /// There is no file to send. The path may be a directory.
     NoFile,
+    Withheld(Withheld),
 }
 
 impl From<Option<Representation>> for FileLookup {
@@ -76,6 +79,8 @@ struct Directory {
     follows_links: bool,
     /// Whether it is a directory of `accel_redirect`.
     is_internal: bool,
+    /// Whether a token without admin rights wrote the route.
+    is_scoped: bool,
     route: Arc<str>,
     link_warnings: LogThrottle,
 }
@@ -87,6 +92,7 @@ impl Directory {
             has_link: AtomicBool::new(false),
             follows_links: false,
             is_internal: false,
+            is_scoped: entry.route.is_scoped(),
             route: entry.origin.clone(),
             link_warnings: LogThrottle::default(),
         }
@@ -97,13 +103,13 @@ impl Directory {
         &self,
         roots: &[PathBuf],
         opened: &OwnedFd,
-        (path, is_script): (&str, bool),
+        (path, is_script): (&Path, bool),
         flags: OFlags,
         resolve: ResolveFlags,
     ) -> Result<OwnedFd, Errno> {
         match self.follows_links {
-            true => open_following(roots, opened, (Path::new(path), is_script), flags, resolve),
-            false => open(opened, Path::new(path), flags, resolve | BENEATH),
+            true => open_following(roots, opened, (path, is_script), flags, resolve),
+            false => open(opened, path, flags, resolve | BENEATH),
         }
     }
 
@@ -113,7 +119,13 @@ impl Directory {
         }
     }
 
-    fn report_link(&self, path: &str) {
+    /// The directories of `accel_redirect` have no URL. So a route that serves `/srv/app` does not see `/srv/app/private`,
+    /// also through a link. Only an administrator's route for `/srv/app/private` itself does.
+    fn hides(&self, downloads: &DownloadPaths, path: &Path) -> bool {
+        downloads.contain(path, (!self.is_scoped).then(|| Path::new(&self.path)))
+    }
+
+    fn report_link(&self, path: &Path) {
         if self.link_warnings.allows() {
             let fix = match self.follows_links {
                 _ if !has_openat2() => OPENAT2_FIX,
@@ -125,7 +137,7 @@ impl Directory {
                 }
                 false => "set files.follow_links, and add the link's target to --file-roots",
             };
-            tracing::warn!(route = %self.route, path = ?[&self.path, path].concat(), fix, "a symbolic link was not followed");
+            tracing::warn!(route = %self.route, path = ?Path::new(&self.path).join(path), fix, "a symbolic link was not followed");
         }
     }
 }
@@ -144,9 +156,12 @@ impl Disk {
         Disk { directory: Arc::new(Directory { is_internal: true, ..Directory::new(directory, entry) }) }
     }
 
-    /// The directories of `accel_redirect` have no URL. So a route that serves `/srv/app` does not see `/srv/app/private`.
-    fn hides(&self, shared: &Shared, location: &str) -> bool {
-        !self.directory.is_internal && shared.routes.load().accel_directories().contain(location, &self.directory.path)
+    /// The directories of `accel_redirect`, if this one is public and there are any.
+    async fn downloads(&self, shared: &Shared) -> Option<Arc<DownloadPaths>> {
+        if self.directory.is_internal {
+            return None;
+        }
+        shared.routes.load().accel_directories().paths().await
     }
 
     /// The directory's path without links, if that may be another one. The request must have looked a path up before.
@@ -162,21 +177,23 @@ impl Disk {
     /// It needs no permission to read the file. For the empty path, it always fails if the directory is missing.
     pub(super) async fn kind(&self, shared: &Shared, path: &str) -> Result<Kind, DiskError> {
         let location = [&self.directory.path, path].concat();
-        if self.hides(shared, &location) {
-            return Ok(Kind::Missing);
-        }
-        let opened = self.open_cached(shared, &location, path.ends_with(SCRIPT_SUFFIX), OFlags::PATH);
+        let downloads = self.downloads(shared).await;
+        let opened =
+            self.open_cached(shared, &location, downloads.as_deref(), path.ends_with(SCRIPT_SUFFIX), OFlags::PATH);
         match opened.map(|found| found.map(|(_, status)| status.kind)) {
             Ok(Some(kind)) => Ok(kind),
             Ok(None) if !path.is_empty() => Ok(Kind::Missing),
-            _ => Box::pin(self.on_thread(shared, path, Lookup::kind)).await,
+            _ => match Box::pin(self.on_thread(shared, path, Lookup::kind)).await {
+                Err(DiskError::InDownloads) => Ok(Kind::Missing),
+                kind => kind,
+            },
         }
     }
 
     /// Also true for a link that is not followed, and for a path that cannot be looked up.
     pub(super) async fn may_exist(&self, shared: &Shared, path: &str) -> bool {
         let location = [&self.directory.path, path].concat();
-        match self.open_cached(shared, &location, false, OFlags::PATH) {
+        match self.open_cached(shared, &location, None, false, OFlags::PATH) {
             Ok(found) => found.is_some(),
             Err(WouldBlock) => Box::pin(self.on_thread(shared, path, Lookup::exists)).await.unwrap_or(true),
         }
@@ -185,15 +202,17 @@ impl Disk {
     /// Finds only a regular file that may be served.
     pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<FileLookup, DiskError> {
         let location = [&self.directory.path, path].concat();
-        if self.hides(shared, &location) {
-            return Ok(FileLookup::NoSuchPath);
-        }
-        if let Ok(found) = self.cached_file(shared, &location) {
+        let downloads = self.downloads(shared).await;
+        if let Ok(found) = self.cached_file(shared, &location, downloads.as_deref()) {
             return Ok(found);
         }
+
         cache::remove(&location);
-        let Some((file, status)) = Box::pin(self.on_thread(shared, path, Lookup::file)).await? else {
-            return Ok(FileLookup::NoFile);
+        let (file, status) = match Box::pin(self.on_thread(shared, path, Lookup::file)).await {
+            Ok(Some(found)) => found,
+            Ok(None) => return Ok(FileLookup::NoFile),
+            Err(DiskError::InDownloads) => return Ok(FileLookup::Withheld(Withheld::Download)),
+            Err(error) => return Err(error),
         };
         if let Some(status) = status {
             cache::insert(location, status, &file);
@@ -201,18 +220,30 @@ impl Disk {
         Ok(FileLookup::Found(file))
     }
 
-    /// The names and sizes of a directory's entries, as [`Lookup::list`] gives them.
-    pub(super) async fn list(&self, shared: &Shared, path: &str) -> Result<Vec<(String, u64)>, DiskError> {
-        let mut entries = self.on_thread(shared, path, Lookup::list).await?;
-        entries.retain(|(name, _)| !self.hides(shared, &[&self.directory.path, path, name].concat()));
-        Ok(entries)
+    /// As [`Disk::file`], for a name in any encoding. Only names in UTF-8 are cached.
+    pub(super) async fn file_in_any_encoding(&self, shared: &Shared, path: &Path) -> Result<FileLookup, DiskError> {
+        match path.to_str() {
+            Some(path) => self.file(shared, path).await,
+            None => Ok(self.on_thread(shared, path, Lookup::file).await?.map(|(file, _)| file).into()),
+        }
     }
 
-    fn cached_file(&self, shared: &Shared, location: &str) -> Result<FileLookup, WouldBlock> {
+    /// The names and sizes of a directory's entries, as [`Lookup::list`] gives them.
+    pub(super) async fn list(&self, shared: &Shared, path: &str) -> Result<Vec<(String, u64)>, DiskError> {
+        self.on_thread(shared, path, Lookup::list).await
+    }
+
+    fn cached_file(
+        &self,
+        shared: &Shared,
+        location: &str,
+        downloads: Option<&DownloadPaths>,
+    ) -> Result<FileLookup, WouldBlock> {
         let known = cache::get(location);
         // Any open but `O_PATH` may wait for a network file system. A known file is on a local one.
         let needs_read = known.as_ref().is_some_and(|known| known.content.is_none());
-        let opened = self.open_cached(shared, location, false, if needs_read { FOR_READING } else { OFlags::PATH })?;
+        let flags = if needs_read { FOR_READING } else { OFlags::PATH };
+        let opened = self.open_cached(shared, location, downloads, false, flags)?;
         let Some((file, status)) = opened else { return Ok(FileLookup::NoSuchPath) };
         if status.kind != Kind::File {
             return Ok(FileLookup::NoFile);
@@ -228,52 +259,64 @@ impl Disk {
         Ok(FileLookup::Found(file))
     }
 
-    /// `location` starts with the directory.
+    /// `location` starts with the directory. A path in `downloads` is left to the thread, which refuses it.
     fn open_cached(
         &self,
         shared: &Shared,
         location: &str,
+        downloads: Option<&DownloadPaths>,
         is_script: bool,
         flags: OFlags,
     ) -> Result<Option<(OwnedFd, Status)>, WouldBlock> {
-        match self.resolve_cached(&shared.file_roots.load(), location, is_script, flags) {
-            Ok(file) => Status::cached(&file).map(|status| Some((file, status))).map_err(|_| WouldBlock),
-            Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
-            Err(_) => Err(WouldBlock),
+        let (file, may_have_link) = match self.resolve_cached(&shared.file_roots.load(), location, is_script, flags) {
+            Ok(opened) => opened,
+            Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
+            Err(_) => return Err(WouldBlock),
+        };
+
+        if let Some(downloads) = downloads {
+            let hides = |path: &Path| self.directory.hides(downloads, path);
+            if hides(Path::new(location)) || may_have_link && real_path(&file).map_or(true, |real| hides(&real)) {
+                return Err(WouldBlock);
+            }
         }
+        Status::cached(&file).map(|status| Some((file, status))).map_err(|_| WouldBlock)
     }
 
+    /// Also returns whether the path may have a link.
     fn resolve_cached(
         &self,
         roots: &[PathBuf],
         location: &str,
         is_script: bool,
         flags: OFlags,
-    ) -> Result<OwnedFd, Errno> {
+    ) -> Result<(OwnedFd, bool), Errno> {
         let (directory, path) = (Path::new(&self.directory.path), &location[self.directory.path.len()..]);
         if !self.directory.has_link.load(Ordering::Relaxed) {
             // A path without links and without `..` cannot leave the directory.
             if !path.contains("..") && is_below_a_root(directory, roots) {
                 match open(CWD, Path::new(location), flags, WITHOUT_LINKS) {
                     Err(Errno::LOOP) => {}
-                    opened => return opened,
+                    opened => return Ok((opened?, false)),
                 }
             }
             self.directory.check_for_link(WITHOUT_LINKS);
         }
         let directory = open_directory(roots, directory, ResolveFlags::CACHED).map_err(|_| Errno::AGAIN)?;
-        self.directory.open(roots, &directory, (path, is_script), flags, ResolveFlags::CACHED)
+        let file = self.directory.open(roots, &directory, (Path::new(path), is_script), flags, ResolveFlags::CACHED)?;
+        Ok((file, true))
     }
 
     async fn on_thread<T: Send + 'static>(
         &self,
         shared: &Shared,
-        path: &str,
-        task: fn(&Lookup, &str) -> Result<T, DiskError>,
+        path: impl Into<PathBuf>,
+        task: fn(&Lookup, &Path) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
         let (roots, is_private) = (shared.file_roots.load_full(), shared.is_private_file.get().copied());
-        let (directory, path) = (self.directory.clone(), path.to_owned());
-        let run = blocking(move || task(&Lookup::new(roots, directory, is_private)?, &path));
+        let (directory, path) = (self.directory.clone(), path.into());
+        let downloads = self.downloads(shared).await;
+        let run = blocking(move || task(&Lookup::new(roots, directory, is_private, downloads)?, &path));
         tokio::time::timeout(LOOKUP_TIMEOUT, run).await.map_err(|_| DiskError::Timeout)??
     }
 }
