@@ -8,6 +8,7 @@ use crate::fields::keys;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
+use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::rewrite::public_path;
 use crate::router::spelling::below;
@@ -65,7 +66,9 @@ fn public(url: &str, context: &RequestContext<'_>, instance: &Instance, keeps_pa
             if names_upstream && !is_upstream(scheme, authority, context, instance) {
                 return None;
             }
-            (format!("{}://{host}", if context.is_https() { "https" } else { "http" }), target)
+            let is_https =
+                context.is_https() || scheme == "https:" && !names_upstream && means_https(context, instance);
+            (format!("{}://{host}", if is_https { "https" } else { "http" }), target)
         }
         _ => (String::new(), Some(url).filter(|url| url.starts_with('/'))?),
     };
@@ -84,6 +87,13 @@ fn public(url: &str, context: &RequestContext<'_>, instance: &Instance, keeps_pa
         path.strip_prefix('/').unwrap_or(&path)
     };
     Some(format!("{origin}/{path}{query}"))
+}
+
+/// Whether `https://` with the public host sends the visitor to HTTPS. On a site that has only HTTP, an HTTPS upstream
+/// merely repeats the scheme of Roo's request.
+fn means_https(context: &RequestContext<'_>, instance: &Instance) -> bool {
+    instance.upstream.destination.scheme != Scheme::Https
+        || context.client.worker.shared.routes.load().serves(&context.target.host, Scheme::Https)
 }
 
 /// The public path for one of the upstream's, if the rule's rewrite only replaces the start of a path.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{VERSIONS, Version, header, mirror, proxy};
 use crate::bench::until;
-use crate::client::full;
+use crate::client::{field, full, raw};
 use crate::upstream::{Upstream, nobody};
 
 fn parse(mut fields: Value) -> Result<RouteDocument, String> {
@@ -104,6 +104,21 @@ async fn locations_that_name_the_upstream_become_public() {
     {
         let response = Version::Http1.send(&bench, "GET /", &[("reply-location", sent)]).await;
         assert_eq!(header(&response, "location"), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_redirect_to_the_sites_https_stays_https() {
+    let upstream = mirror().await;
+    let bench = proxy(json!({"to": upstream.url()}));
+    bench.only_routes(&[("shop.test:http", json!({"to": upstream.url(), "rewrite_location": true}).to_string())]);
+    for (sent, expected) in [
+        ("https://shop.test/login".to_owned(), "https://shop.test/login"),
+        ("//shop.test/login".to_owned(), "http://shop.test/login"),
+        (format!("{}/login", upstream.url()), "http://shop.test/login"),
+    ] {
+        let request = format!("GET / HTTP/1.0\r\nHost: shop.test\r\nReply-Location: {sent}\r\n\r\n");
+        assert_eq!(field(&raw(bench.http, &request).await, "location"), Some(expected));
     }
 }
 
