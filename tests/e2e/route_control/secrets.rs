@@ -136,3 +136,52 @@ async fn secrets_survive_a_rotation_and_a_restore_and_close_their_route_without_
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn an_upstreams_credential_is_redacted_and_is_encrypted_once_all_nodes_can_read_it() -> Result<()> {
+    const KEY: &str = "kv/com.roo.host:a.test:http";
+    let context = Context::new();
+    let upstream = Upstream::serve(|request| {
+        let sent = request.headers().get("authorization").map(|value| value.as_bytes().to_vec());
+        std::future::ready(http::Response::new(http_body_util::Full::from(sent.unwrap_or_default())))
+    })
+    .await?;
+    let set = json!({ "Authorization": "Bearer hunter2", "X-Env": "prod" });
+    let route = json!({ "to": upstream.url(), "headers": { "request": { "set": set } } });
+
+    let plan = Start::new(&context, "node").secret()?;
+    let mut node = start(&plan.clone().args(["--feature-level", "8"])).await?;
+    node.route("a.test:http", &route.to_string()).await?;
+    let version = async |node: &Node| {
+        let listed = read(&node.api, "kvs/com.roo.host:?meta=1").await?;
+        Ok::<_, anyhow::Error>(listed["results"]["com.roo.host:a.test:http"]["version"].clone())
+    };
+    ensure!(version(&node).await? == 1);
+    node.stop().await?;
+
+    let node = start(&plan).await?;
+    until("the route is written again", async || {
+        ensure!(version(&node).await? == 2);
+        Ok(())
+    })
+    .await?;
+
+    let team = scoped(&node, "team", "com.roo.").await?;
+    let mut seen = watched(&team).await?;
+    for path in [KEY, "kvs/com.roo.", "routes", "routes/a.test:http", "history/a.test:http", "export"] {
+        seen += &read(&team, path).await?.to_string();
+    }
+    ensure!(!decoded(&seen).contains("hunter2") && seen.contains("prod"), "{seen}");
+    ensure!(read(&node.api, KEY).await?.to_string().contains("hunter2"));
+
+    let mut document = read(&team, KEY).await?;
+    document["compress"] = json!(true);
+    call(&team, Method::PUT, KEY, &document.to_string(), 200).await?;
+    ensure!(expect(&node, "a.test/", None, 200).await?.text() == "Bearer hunter2");
+
+    document["to"] = json!("http://127.0.0.1:9");
+    contains(&call(&team, Method::PUT, KEY, &document.to_string(), 400).await?.to_string(), &["when to changes"])?;
+    call(&node.api, Method::PUT, KEY, &document.to_string(), 200).await?;
+    ensure!(read(&node.api, KEY).await?.to_string().contains("hunter2"));
+    Ok(())
+}

@@ -2,16 +2,10 @@
 
 use super::escape::escaped;
 use crate::config::AccessFormat;
+use crate::route::policy::is_secret_name;
 
 /// What stands for a value that is left out.
 const MASK: &[u8] = b"***";
-
-/// Parts of a parameter's name, in lower case, that say that its value is a secret.
-const TELLING: [&str; 10] =
-    ["token", "secret", "passw", "passphrase", "pwd", "signature", "credential", "auth", "session", "jwt"];
-
-/// Whole names of such parameters.
-const NAMES: [&str; 6] = ["pass", "sig", "sid", "code", "otp", "pin"];
 
 /// Appends a URL, or the path and query of one, without user, password, and the values of parameters that are secrets.
 pub(crate) fn masked(out: &mut Vec<u8>, url: &[u8], format: AccessFormat) {
@@ -74,9 +68,7 @@ fn is_secret(name: &[u8]) -> bool {
         // Nobody names a harmless one like that.
         return true;
     };
-    let name = &text[..length];
-    let holds = |part: &&str| name.windows(part.len()).any(|window| window == part.as_bytes());
-    name.ends_with(b"key") || NAMES.iter().any(|known| name == known.as_bytes()) || TELLING.iter().any(holds)
+    is_secret_name(&text[..length])
 }
 
 const NAME_BYTES_MAX: usize = 64;

@@ -5,6 +5,7 @@ pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod bypass;
 pub(crate) mod cli;
+pub(crate) mod credentials;
 pub(crate) mod dashboard;
 pub(crate) mod domains;
 pub(crate) mod file;
@@ -207,6 +208,7 @@ pub(crate) fn publish(
     let relays = builder.state.relays.clone();
     essential::spawn(follow(watches, builder, visited, override_updates, send));
     history::start(context);
+    credentials::start_encrypting(context);
     let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides, relays }));
     Ok(cache)
 }

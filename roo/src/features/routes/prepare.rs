@@ -11,7 +11,7 @@ use roo_proxy::{RouteDocument, RouteError, RouteTable, RuleKey};
 use serde_json::Value;
 
 use super::validate::check;
-use super::{Invalid, level, placeholders, secrets, value};
+use super::{Invalid, credentials, level, placeholders, secrets, value};
 use crate::store::vault::Vault;
 
 /// The longest route that a node of feature level 6 reads.
@@ -65,7 +65,7 @@ pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: RouteDocument) 
     // Below level 4 the field would make the write fail.
     if matches!(writer, Writer::Scoped { cluster_level: 4.. })
         && rule.transport.is_none()
-        && route.may_affect_other_routes()
+        && (route.may_affect_other_routes() || route.directory().is_some())
     {
         route.set_scoped(true);
     }
@@ -73,8 +73,13 @@ pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: RouteDocument) 
 }
 
 /// Parses the text of a route for [`prepare`]. Adds the size of its regular expressions to `regex_bytes`, also if it fails.
-pub(crate) fn parse(text: &[u8], replaced: Replaced<'_>, regex_bytes: &mut usize) -> Result<RouteDocument, Invalid> {
-    let (route, bytes) = RouteDocument::parse_measured(&with_secrets(text, replaced)?);
+pub(crate) fn parse(
+    writer: Writer,
+    text: &[u8],
+    replaced: Replaced<'_>,
+    regex_bytes: &mut usize,
+) -> Result<RouteDocument, Invalid> {
+    let (route, bytes) = RouteDocument::parse_measured(&with_secrets(writer, text, replaced)?);
     *regex_bytes += bytes;
     let route = route.map_err(Invalid::located)?;
     let has_urls = !route.settings().redirects.is_empty() || !route.settings().rewrites.is_empty();
@@ -86,7 +91,7 @@ pub(crate) fn parse(text: &[u8], replaced: Replaced<'_>, regex_bytes: &mut usize
 
 /// [`parse`] and [`prepare`] for a named policy.
 pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>) -> Result<NamedPolicy, Refusal> {
-    let policy = NamedPolicy::parse_new(&with_secrets(text, replaced)?).map_err(|error| match error {
+    let policy = NamedPolicy::parse_new(&with_secrets(writer, text, replaced)?).map_err(|error| match error {
         RouteError::TooLong { bytes } => {
             let message = format!("the policy is {bytes} bytes long, more than 65536");
             Invalid { field: None, message, hint: Some("shorten the policy".to_owned()) }
@@ -143,17 +148,20 @@ impl Prepared {
     pub(crate) fn seal(&self, vault: &Vault, key: &Key, text: Option<Bytes>) -> Result<Bytes, SealError> {
         let is_same = |text: &Bytes| RouteDocument::parse(text).is_ok_and(|read| read == self.route);
         // The feature level is that of the canonical form, which may be shorter.
-        let text = text.filter(|text| !self.route.has_secrets() && text.len() <= KEPT_TEXT_BYTES_MAX && is_same(text));
+        let is_public = || !self.route.has_secrets() && !credentials::are_in(&self.route);
+        let text = text.filter(|text| is_public() && text.len() <= KEPT_TEXT_BYTES_MAX && is_same(text));
         text.map_or_else(|| value::encode(vault, key, &self.route), Ok)
     }
 }
 
 /// Puts the stored secrets in the place of `<redacted>`. Without them, it leaves out the top-level fields that have one.
-fn with_secrets<'a>(text: &'a [u8], replaced: Replaced<'_>) -> Result<Cow<'a, [u8]>, Invalid> {
+fn with_secrets<'a>(writer: Writer, text: &'a [u8], replaced: Replaced<'_>) -> Result<Cow<'a, [u8]>, Invalid> {
     let Some(mut document) = secrets::with_placeholders(text) else { return Ok(text.into()) };
     let fields = secrets::fields_with_placeholders(&mut document);
     if let Some(replaced) = replaced {
-        secrets::fill(&mut document, replaced())?;
+        let stored = replaced();
+        credentials::fill(&mut document, stored.clone(), writer == Writer::Admin)?;
+        secrets::fill(&mut document, stored)?;
     } else if let Some(members) = document.as_object_mut() {
         members.retain(|name, _| fields.iter().all(|field| field.path().split('.').next() != Some(name)));
     }
@@ -163,7 +171,7 @@ fn with_secrets<'a>(text: &'a [u8], replaced: Replaced<'_>) -> Result<Cow<'a, [u
 /// The route that an administrator's write of `text` would store, whatever its `source`.
 #[cfg(test)]
 pub(crate) fn validate(rule: &RuleKey, text: &[u8]) -> Result<RouteDocument, Refusal> {
-    Ok(prepare(Writer::Labels, rule, parse(text, None, &mut 0)?)?.route)
+    Ok(prepare(Writer::Labels, rule, parse(Writer::Labels, text, None, &mut 0)?)?.route)
 }
 
 #[cfg(test)]
@@ -214,6 +222,7 @@ mod tests {
         for (writer, fields, is_scoped) in [
             (Writer::Scoped { cluster_level: 4 }, r#""policies": "p", "scoped": false, "hsts": false"#, true),
             (Writer::Scoped { cluster_level: 4 }, r#""domains": {"ask": "/check"}"#, true),
+            (Writer::Scoped { cluster_level: 4 }, r#""files": {"root": "/srv/team"}"#, true),
             (Writer::Scoped { cluster_level: 4 }, r#""compress": true"#, false),
             (Writer::Scoped { cluster_level: 3 }, r#""domains": {"ask": "/check"}"#, false),
             (Writer::Admin, r#""domains": {"ask": "/check"}"#, false),

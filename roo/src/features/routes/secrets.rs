@@ -4,13 +4,10 @@ use std::collections::HashMap;
 
 use roo_proxy::RouteDocument;
 use roo_proxy::fields::{self, Field, Kind};
-use roo_proxy::policy::visit_secrets;
+use roo_proxy::policy::{REDACTED, visit_secrets};
 use serde_json::Value;
 
-use super::{Invalid, value};
-
-/// Stands in for a secret.
-const PLACEHOLDER: &str = "<redacted>";
+use super::{Invalid, credentials, value};
 
 /// Replaces each secret of a canonical document with a placeholder, and returns the secrets. User names stay.
 pub(crate) fn redact(document: &mut Value) -> Vec<String> {
@@ -30,8 +27,8 @@ fn secret_fields() -> impl Iterator<Item = &'static Field> {
 
 fn placeholder(field: &Field, secret: &str) -> String {
     match secret.split_once(':') {
-        Some((user, _)) if field.kind() == Kind::Users => format!("{user}:{PLACEHOLDER}"),
-        _ => PLACEHOLDER.to_owned(),
+        Some((user, _)) if field.kind() == Kind::Users => format!("{user}:{REDACTED}"),
+        _ => REDACTED.to_owned(),
     }
 }
 
@@ -49,9 +46,10 @@ fn visit(document: &mut Value, field: &Field, mut visit: impl FnMut(&mut String)
     }
 }
 
-/// `document` without its secrets.
+/// `document` without its secrets and [`credentials`].
 pub(crate) fn redacted(mut document: Value) -> Value {
     redact(&mut document);
+    credentials::redact(&mut document);
     document
 }
 
@@ -64,8 +62,8 @@ pub(crate) fn restore(document: &mut Value, secrets: Vec<String>) {
 /// The document in `value`, if it has a placeholder: it was read without its secrets and is being written back.
 pub(crate) fn with_placeholders(value: &[u8]) -> Option<Value> {
     let mut document = RouteDocument::unchecked_json(value).ok()?;
-    let mut found = false;
-    visit_secrets(&mut document, |text: &mut String| found |= text.ends_with(PLACEHOLDER));
+    let mut found = !credentials::placeholders(&mut document).is_empty();
+    visit_secrets(&mut document, |text: &mut String| found |= text.ends_with(REDACTED));
     found.then_some(document)
 }
 
@@ -73,7 +71,7 @@ pub(crate) fn with_placeholders(value: &[u8]) -> Option<Value> {
 pub(crate) fn fields_with_placeholders(document: &mut Value) -> Vec<&'static Field> {
     let has_placeholder = |field: &&Field| {
         let mut found = false;
-        visit(document, field, |text| found |= text.ends_with(PLACEHOLDER));
+        visit(document, field, |text| found |= text.ends_with(REDACTED));
         found
     };
     secret_fields().filter(has_placeholder).collect()
@@ -89,7 +87,7 @@ pub(crate) fn fill(document: &mut Value, mut stored: Value) -> Result<(), Invali
         visit(&mut stored, field, |secret| drop(secrets.insert(placeholder(field, secret), secret.clone())));
         visit(document, field, |text| match secrets.remove(text.as_str()) {
             Some(secret) => *text = secret,
-            None if text.ends_with(PLACEHOLDER) => unknown = Some(text.chars().take(200).collect::<String>()),
+            None if text.ends_with(REDACTED) => unknown = Some(text.chars().take(200).collect::<String>()),
             None => {}
         });
         if let Some(text) = unknown {
@@ -151,7 +149,7 @@ mod tests {
             ("https://id.test", Some("theirs"), false),
         ] {
             let stored = || oidc("https://id.test", Some("ours\n"), "stored");
-            assert_eq!(fill(&mut oidc(issuer, ca, PLACEHOLDER), stored()).is_ok(), is_kept, "{issuer} {ca:?}");
+            assert_eq!(fill(&mut oidc(issuer, ca, REDACTED), stored()).is_ok(), is_kept, "{issuer} {ca:?}");
             assert!(fill(&mut oidc(issuer, ca, "new"), stored()).is_ok());
         }
     }

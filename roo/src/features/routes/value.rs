@@ -4,8 +4,10 @@ use bytes::Bytes;
 use roo_kv::{Key, Op, SealError};
 use roo_proxy::RouteDocument;
 use roo_proxy::policy::{NamedPolicy, PolicyName};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::credentials::{self, Credentials};
 use super::secrets;
 use crate::store::vault::Vault;
 use crate::store::{envelope, keys, put_or_delete};
@@ -15,14 +17,32 @@ pub(crate) const SWARM_SOURCE_PREFIX: &str = "docker:";
 /// The same for a standalone container.
 pub(crate) const CONTAINER_SOURCE_PREFIX: &str = "container:";
 
+/// What is encrypted of a route.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Sealed {
+    /// In the order of [`secrets::redact`]. Every release reads this form.
+    Secrets(Vec<String>),
+    WithCredentials {
+        secrets: Vec<String>,
+        credentials: Credentials,
+    },
+}
+
 /// The value to store under `key`. With secrets it differs on each call, so compare the results of [`decode`].
 pub(crate) fn encode(vault: &Vault, key: &Key, route: &RouteDocument) -> Result<Bytes, SealError> {
-    if !route.has_secrets() {
+    let has_credentials = vault.feature_level() >= credentials::LEVEL && credentials::are_in(route);
+    if !route.has_secrets() && !has_credentials {
         return Ok(route.to_json().into());
     }
+
     let mut document = document(route);
-    let secrets = json!(secrets::redact(&mut document)).to_string();
-    Ok(envelope::join(document, &vault.seal(key, secrets.as_bytes())?))
+    let secrets = secrets::redact(&mut document);
+    let sealed = match has_credentials {
+        true => Sealed::WithCredentials { secrets, credentials: credentials::redact(&mut document) },
+        false => Sealed::Secrets(secrets),
+    };
+    Ok(envelope::join(document, &vault.seal(key, json!(sealed).to_string().as_bytes())?))
 }
 
 /// The route stored under `key`, with its secrets.
@@ -31,14 +51,26 @@ pub(crate) fn decode(vault: &Vault, key: &Key, value: &[u8]) -> Result<RouteDocu
         return RouteDocument::parse(value).map_err(|error| error.to_string());
     };
     let plain = vault.open(key, &record).map_err(|error| format!("cannot decrypt the route's secrets: {error}"))?;
-    let list = serde_json::from_slice(&plain).map_err(|_| "the route's secrets have an unknown format")?;
-    secrets::restore(&mut document, list);
+    match serde_json::from_slice(&plain).map_err(|_| "the route's secrets have an unknown format")? {
+        Sealed::Secrets(secrets) => secrets::restore(&mut document, secrets),
+        Sealed::WithCredentials { secrets, credentials } => {
+            secrets::restore(&mut document, secrets);
+            credentials::restore(&mut document, credentials);
+        }
+    }
     RouteDocument::parse(document.to_string().as_bytes()).map_err(|error| error.to_string())
 }
 
 /// The stored value without its secrets.
 pub(crate) fn redacted(value: &Bytes) -> Bytes {
     envelope::split(value).map_or_else(|| value.clone(), |(document, _)| document.to_string().into())
+}
+
+/// As [`redacted`], also for a value from before its credentials were encrypted, which a watch can still replay.
+pub(crate) fn without_credentials(value: &Bytes) -> Bytes {
+    let value = redacted(value);
+    let Ok(mut document) = RouteDocument::unchecked_json(&value) else { return value };
+    if credentials::redact(&mut document).is_empty() { value } else { document.to_string().into() }
 }
 
 /// Who wrote a stored value, also if it cannot be decrypted or understood.

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use roo_kv::{Entry, Key};
 
 use crate::api::{Api, Rights};
-use crate::features::routes::value;
+use crate::features::routes::{credentials, value};
 use crate::model::{Id, store};
 use crate::store::keys::{self, Access};
 
@@ -15,7 +15,9 @@ use crate::store::keys::{self, Access};
 pub(crate) fn shown(api: &Api, key: &Key, entry: &Entry) -> Bytes {
     match keys::access(key.as_str()) {
         Access::Ordinary => entry.value.clone(),
-        Access::Route => value::redacted(&entry.value),
+        // A node of an earlier release would store the placeholder of a credential as its value.
+        Access::Route if api.store.feature_level() < credentials::LEVEL => value::redacted(&entry.value),
+        Access::Route => value::without_credentials(&entry.value),
         Access::Reserved if key.as_str().starts_with(keys::INSTANCE_PREFIX) => entry.value.clone(),
         Access::Reserved => match key.as_str().strip_prefix(keys::CERTIFICATE_PREFIX) {
             Some(name) => Bytes::from(api.vault.facts_json(name, &entry.value)),
@@ -29,7 +31,7 @@ pub(crate) fn shown_alone(api: &Api, rights: &Rights, key: &Key, entry: &Entry) 
     if rights.admin
         && keys::access(key.as_str()) == Access::Route
         && let Ok(route) = value::decode(&api.vault, key, &entry.value)
-        && route.has_secrets()
+        && (route.has_secrets() || credentials::are_in(&route))
     {
         return route.to_json().into();
     }

@@ -13,7 +13,7 @@ use super::policies::NewUsers;
 use crate::api::{ApiError, Rights};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::prepare::Refusal;
-use crate::features::routes::{self, Invalid, Prepared, Writer, level, secrets, value};
+use crate::features::routes::{self, Invalid, Prepared, Writer, level, secrets, value, web_root};
 use crate::input::text;
 use crate::model::ErrorDetails;
 use crate::store::keys;
@@ -56,8 +56,8 @@ pub(super) async fn validate(
     let stored = replaced(api, &key, &value).await?;
     let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
     let mut regex_bytes = 0;
-    let route = routes::prepare::parse(&value, Some(&stored), &mut regex_bytes)?;
     let writer = writer(&api.store, rights);
+    let route = routes::prepare::parse(writer, &value, Some(&stored), &mut regex_bytes)?;
     let allowed = writer.check_login(&state.table, rule).and(writer.check_directory(&state.table, route.directory()));
     let prepared = allowed.and_then(|()| routes::prepare(writer, rule, route));
     let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
@@ -132,6 +132,7 @@ pub(crate) async fn warnings(
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
         warnings.extend(files_warning(&api.control, &rule, state.table.document(&rule)).await);
+        warnings.extend(web_root::hidden_by_downloads(&state, &rule));
 
         let host = &rule.origin.host;
         if !findings.contains_key(host) {

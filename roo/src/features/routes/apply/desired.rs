@@ -93,7 +93,7 @@ impl<'a> DesiredState<'a> {
         }
         let text = document.to_string();
         // The fields of a policy are also those of a route.
-        let _ = prepare::parse(text.as_bytes(), None, &mut self.regex_bytes);
+        let _ = prepare::parse(writer, text.as_bytes(), None, &mut self.regex_bytes);
         let replaced = stored.map(|stored| || stored(&keys::policy(&name)));
         let policy = prepare::prepare_policy(writer, text.as_bytes(), replaced.as_ref().map(|read| read as _))?;
         self.policies.insert(name, (written, policy));
@@ -118,7 +118,7 @@ impl<'a> DesiredState<'a> {
         document.get_mut("to").into_iter().for_each(|to| add_transport(&rule, to));
         let replaced = stored.map(|stored| || stored(&key));
         let replaced = replaced.as_ref().map(|read| read as _);
-        let mut route = prepare::parse(document.to_string().as_bytes(), replaced, &mut self.regex_bytes)?;
+        let mut route = prepare::parse(writer, document.to_string().as_bytes(), replaced, &mut self.regex_bytes)?;
         // The set becomes its source.
         route.source = None;
         let prepared = prepare(writer, &rule, route)?;

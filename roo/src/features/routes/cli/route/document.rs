@@ -11,7 +11,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer, Pem, X509Certific
 
 use crate::cli::output;
 use crate::features::routes::protections::{Loss, Protections, weakened};
-use crate::features::routes::{secrets, value};
+use crate::features::routes::{credentials, secrets, value};
 use crate::input;
 
 /// A route or a named policy in canonical form: settings that have their default value are absent.
@@ -46,7 +46,8 @@ impl Document {
     }
 
     pub(crate) fn new(mut json: Value) -> Self {
-        let secrets = secrets::redact(&mut json);
+        let mut secrets = secrets::redact(&mut json);
+        secrets.extend(credentials::redact(&mut json).into_values());
         let mut settings = BTreeMap::new();
         for (name, value) in json.as_object().into_iter().flatten() {
             flatten(name.clone(), value, &mut settings);
