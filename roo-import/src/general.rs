@@ -26,6 +26,8 @@ pub(super) enum Proxy {
     Traefik,
 }
 
+const LIMITS: [&str; 3] = ["rate_limit", "max_in_flight", "max_in_flight_per_client"];
+
 // These cannot be read from the rules of one site.
 pub(super) const NO_RESPONSE: &str = "Roo answers 403 where the original closes the connection";
 pub(super) const HTTPS_REDIRECT: &str = "the redirect to HTTPS has status 308 instead of 301";
@@ -67,7 +69,7 @@ pub fn traefik_differences(file: &Value) -> BTreeMap<&str, Vec<&'static str>> {
     }
     let mut all = BTreeMap::new();
     for (site, (documents, has_prefix)) in sites {
-        all.insert(site, of(Proxy::Traefik, &documents, has_prefix, false));
+        all.insert(site, of(Proxy::Traefik, &documents, has_prefix));
     }
     for (host, sites) in origins {
         if sites.len() > 1 && sites.iter().any(|site| !site.ends_with(host)) {
@@ -77,8 +79,8 @@ pub fn traefik_differences(file: &Value) -> BTreeMap<&str, Vec<&'static str>> {
     all
 }
 
-/// Those of a site with these documents. With `has_php`, some site of the configuration has scripts.
-pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: bool) -> Vec<&'static str> {
+/// Those of a site with these documents.
+pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool) -> Vec<&'static str> {
     let any = |holds: &dyn Fn(&Value) -> bool| documents.iter().any(|document| holds(document));
     let has = |pointer: &str| any(&|document| document.pointer(pointer).is_some());
     let [nginx, caddy, traefik] = [Proxy::Nginx, Proxy::Caddy, Proxy::Traefik].map(|one| one == proxy);
@@ -95,6 +97,9 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
     let keeps_host = |it: &Value| {
         rule::destinations(it).any(|to| to.starts_with("https:")) && it.pointer("/headers/request/set/Host").is_none()
     };
+
+    let is_limited = |it: &&&Value| LIMITS.iter().any(|name| it.get(name).is_some());
+    let limited_rules = documents.iter().filter(is_limited).count();
 
     let table = [
         (files, "a file or directory whose name starts with a dot is not served, except `.well-known`"),
@@ -120,7 +125,8 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
         ),
         (files || php, "a path with `..`, `\\` or `%2F` names no file or script, and gets the fallback or an error"),
         (files, "text files get `Vary: Accept-Encoding`, and `charset=utf-8` unless `files.types` has another"),
-        (files && has_php || has("/files/root"), "a file with `.php` in its name is never sent, and gets 404"),
+        (files, "a file with `.php` in its name gets 404 if it may be source code"),
+        (php && files, "a file or script below an `.htaccess` file that denies all gets 404"),
         (
             php && files,
             "Roo chooses between files and scripts in its own order, so `/a.php/b` may run `a.php`; `files.lookup` changes it",
@@ -149,6 +155,10 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
             "each rule counts a client's requests in flight by itself and answers 429, and an IPv6 /64 is one client",
         ),
         (
+            traefik && limited_rules > 1,
+            "each rule counts a limit by itself, so a router with alternatives, such as several paths, has one counter for each",
+        ),
+        (
             nginx && has("/standby"),
             "a backup gets no requests while another server is only frozen or busy; add a health check",
         ),
@@ -169,4 +179,22 @@ fn tests_path(matching: &Value) -> bool {
         _ => matches!(name, "exact" | "prefix" | "regex"),
     };
     items(matching).iter().any(tests_path) || members(matching).any(field)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_limit_of_traefik_on_several_rules_is_announced() {
+        let limited = json!({ "to": "http://app", "rate_limit": { "rate": "1/h" } });
+        let routes = json!({ "http://a.test/x": limited, "http://a.test/y": limited, "http://b.test": limited });
+        let file = json!({ "routes": routes });
+
+        let differences = traefik_differences(&file);
+        let is_announced = |site: &str| differences[site].iter().any(|it| it.contains("one counter for each"));
+        assert_eq!(["http://a.test", "http://b.test"].map(is_announced), [true, false]);
+    }
 }

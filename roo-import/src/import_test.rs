@@ -263,7 +263,7 @@ fn a_difference_that_visitors_notice_is_reported() {
         ("location = /file { internal; alias /srv/file; }", "`X-Accel-Redirect` to `/file` does not work"),
         ("location /s3/ { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/s3/` does not work"),
         ("location /phpbb/ { internal; proxy_pass http://a; }", "`X-Accel-Redirect` to `/phpbb/` does not work"),
-        ("location /p/ { internal; alias /srv/p/; expires 1d; }", "is left out for downloads"),
+        ("location /p/ { internal; alias /srv/p/; expires 1d; }", "downloads get another `cache-control`"),
         (
             "location /a/ { proxy_pass http://a; proxy_set_header X-Forwarded-Host $the_host/docs; }",
             "write `$host/docs`, which becomes `{host}/docs`",

@@ -97,7 +97,7 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
 
         let rules = if has_php { without_sources(context, rules) } else { rules.clone() };
         let documents = documents(context, &rules);
-        general::of(proxy, &Vec::from_iter(&documents), false, has_php).into_iter().for_each(add_general);
+        general::of(proxy, &Vec::from_iter(&documents), false).into_iter().for_each(add_general);
         for (at, (rule, document)) in rules.iter().zip(documents).enumerate() {
             if let Some(reason) = document["closed"].as_str() {
                 closed.entry(reason.to_owned()).or_default().insert(origin.to_string());
@@ -271,7 +271,7 @@ fn valid(rule: &Rule) -> Value {
     };
     let mut document = rule.document.clone();
     if let Some(bytes) = remove(&mut document, "max_body_bytes").and_then(|bytes| bytes.as_u64()) {
-        let mut units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1_000_000, "MB"), (1 << 10, "KiB")].into_iter();
+        let mut units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter();
         let unit = units.find(|(size, _)| bytes.is_multiple_of(*size));
         if rule::forwards(&document) {
             document["max_body_bytes"] =

@@ -373,3 +373,21 @@ fn a_fallback_policy_is_reported_if_it_prefers_an_upstream() {
         assert_eq!(is_found, is_reported, "{selection}: {import:?}");
     }
 }
+
+#[test]
+fn sizes_and_the_counts_of_a_health_check_are_caddys() {
+    for (active, counts) in
+        [(json!({ "uri": "/up" }), [1, 1]), (json!({ "uri": "/up", "passes": 2, "fails": 4 }), [2, 4])]
+    {
+        let mut checked = proxy();
+        checked["health_checks"]["active"] = active;
+        let import = caddy(&json!([{
+            "match": [{ "host": ["shop.test"] }],
+            "handle": [{ "handler": "request_body", "max_size": 6_000_000 }, checked],
+        }]));
+
+        let rule = &import.document["routes"]["shop.test"];
+        assert_eq!([&rule["health"]["rise"], &rule["health"]["fall"]], counts);
+        assert_eq!(rule["max_body_bytes"], 6_000_000);
+    }
+}

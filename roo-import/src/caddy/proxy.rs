@@ -113,12 +113,16 @@ impl State<'_> {
         let Some(path) = active.get("uri").or(active.get("path")) else { return };
         let status =
             active["expect_status"].as_u64().map(|it| if it < 10 { format!("{it}00-{it}99") } else { it.to_string() });
+        // Caddy needs one check by default, and Roo counts at most 100.
+        let count = |checks: &Value| Value::from(checks.as_u64().unwrap_or(1).clamp(1, 100));
         let fields = [
             ("path", Some(path.clone())),
             ("interval", duration(&active["interval"])),
             ("timeout", duration(&active["timeout"])),
             ("port", active.get("port").cloned()),
             ("status", status.map(Value::from)),
+            ("rise", Some(count(&active["passes"]))),
+            ("fall", Some(count(&active["fails"]))),
         ];
         document["health"] = fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
 

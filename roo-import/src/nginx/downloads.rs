@@ -1,17 +1,23 @@
 //! `internal` locations as targets of `X-Accel-Redirect`. Those that only name a directory become `accel_redirect`.
 
+use std::collections::BTreeSet;
+
 use roo_proxy::RouteDocument;
 use serde_json::{Value, json};
 
+use super::download_headers::WANTED;
 use super::locations::modifier_and_path;
 use super::syntax::{Directive, named};
-use super::{State, directives};
-use crate::{is_listed, quoted, rule};
+use super::{State, directives, download_denials, download_headers};
+use crate::{is_listed, quoted, rule, text};
 
 pub(super) const FIELD: &str = "accel_redirect";
 
 /// These only change the headers of a download.
 const FOR_HEADERS: &str = "add_header more_set_headers more_clear_headers expires types default_type charset etag gzip";
+
+/// Of those, the ones for a download whose application sends no `Content-Type`.
+const FOR_TYPES: &str = "types default_type charset";
 
 /// The directives that decide who is admitted. nginx inherits each group as a whole.
 const GUARDS: [&[&str]; 5] =
@@ -29,10 +35,13 @@ impl<'a> State<'a> {
             return Ok(());
         }
 
+        let mut targets = Vec::new();
         for location in named(&self.server.block, "location").filter(|it| named(&it.block, "internal").count() > 0) {
             self.context.spend(20 + location.block.len() + self.server.block.len() / 8)?;
             let target = Self { blocks: vec![location], ..self.clone() };
-            let Some((prefix, directory)) = target.download_directory() else { continue };
+            let Some((prefix, directory)) = target.download_directory().filter(|_| !target.holds_pages()) else {
+                continue;
+            };
             if !self.has_guards_of(&target) {
                 let fault =
                     "has access rules that its application's location lacks, so Roo sends no file from it there";
@@ -40,12 +49,53 @@ impl<'a> State<'a> {
                 continue;
             }
 
-            document[FIELD][prefix] = directory.into();
-            for directive in location.block.iter().filter(|it| is_listed(FOR_HEADERS, &it.name)) {
-                self.context.warn(directive.fault("is left out for downloads; send that header from the application"));
+            for directive in location.block.iter().filter(|it| is_listed(FOR_TYPES, &it.name)) {
+                self.context
+                    .warn(directive.fault("is left out for downloads; send `Content-Type` from the application"));
+            }
+            targets.push((target, prefix, directory));
+        }
+
+        let converted: Vec<_> = targets.iter().map(|(target, ..)| target.location()).collect();
+        let mut denials = BTreeSet::new();
+        for (target, prefix, directory) in &targets {
+            self.context.spend(self.server.block.len())?;
+            self.add_download_headers(document, target)?;
+            denials.extend(target.download_denials((prefix, directory), &converted)?);
+            document[FIELD][prefix] = directory.as_str().into();
+        }
+
+        if !denials.is_empty() {
+            let fault =
+                "has downloads whose paths too many other locations may take; write `^~` in each `internal` location";
+            let denied = download_denials::joined(&Vec::from_iter(denials)).ok_or_else(|| pass.fault(fault))?;
+            document[download_denials::FIELD] = denied.into();
+        }
+        Ok(())
+    }
+
+    /// A rule has one set of headers for all its downloads.
+    fn add_download_headers(&self, document: &mut Value, target: &Self) -> Result<(), String> {
+        let headers = target.download_headers(self)?;
+        match document.get(WANTED) {
+            None => document[WANTED] = json!({ "place": target.location().place(), "headers": headers }),
+            Some(earlier) if earlier["headers"] == headers => {}
+            Some(earlier) => {
+                return Err(target.location().fault(format!(
+                    "gives downloads other headers than the `internal` location at {}; {}",
+                    text(&earlier["place"]),
+                    download_headers::FIX
+                )));
             }
         }
         Ok(())
+    }
+
+    /// Whether the current location is for the site's own pages, as `location /errors/` for `error_page 502 /errors/502.html`.
+    fn holds_pages(&self) -> bool {
+        let path = modifier_and_path(self.location()).1;
+        path.ends_with(".html")
+            || [&self.server.block, &self.http.settings].iter().any(|block| has_page_below(block, path))
     }
 
     /// Warns that an application cannot send requests to the current location, which has the directive `internal`.
@@ -112,6 +162,14 @@ impl<'a> State<'a> {
 fn has_pass_outside(block: &[Directive], location: &Directive) -> bool {
     let mut others = block.iter().filter(|it| !std::ptr::eq(*it, location));
     others.any(|it| it.name.ends_with("_pass") || has_pass_outside(&it.block, location))
+}
+
+/// Whether an `error_page` or a `try_files` in `block` leads to a path that starts with `prefix`.
+fn has_page_below(block: &[Directive], prefix: &str) -> bool {
+    block.iter().any(|directive| {
+        let leads_there = directive.args.last().is_some_and(|target| target.starts_with(prefix));
+        is_listed("error_page try_files", &directive.name) && leads_there || has_page_below(&directive.block, prefix)
+    })
 }
 
 /// Whether a directive in `block` names this path as the target of an internal redirect or a subrequest.

@@ -12,7 +12,7 @@ use crate::template::{Piece, Template};
 use crate::{general, is_listed, quoted};
 
 /// Variables that only inform an upstream.
-const INFORMATIVE: &str = "$remote_port $server_addr $server_protocol $msec t=${msec} t=$msec \
+pub(super) const INFORMATIVE: &str = "$remote_port $server_addr $server_protocol $msec t=${msec} t=$msec \
     $ssl_early_data $ssl_protocol $ssl_cipher $hostname $upstream_cache_status $proxy_x_forwarded_ssl";
 
 const FORWARDING: &str = "x-forwarded-for x-forwarded-proto x-forwarded-host x-forwarded-port x-real-ip x-request-id";
@@ -25,11 +25,11 @@ const USUAL: &str = "$remote_addr $proxy_add_x_forwarded_for $scheme $host $http
 const FOR_AUTH_SERVICES: &str = "host x-original-* x-forwarded-* x-real-ip x-scheme x-auth-request-redirect early-data";
 
 /// One edit of a response header, as a directive writes it.
-struct HeaderEdit<'a> {
-    directive: &'a Directive,
-    operation: &'static str,
-    name: &'a str,
-    value: &'a str,
+pub(super) struct HeaderEdit<'a> {
+    pub(super) directive: &'a Directive,
+    pub(super) operation: &'static str,
+    pub(super) name: &'a str,
+    pub(super) value: &'a str,
 }
 
 impl State<'_> {
@@ -89,7 +89,7 @@ impl State<'_> {
     }
 
     /// The edits in the order in which they apply. `lifetime` is the `Cache-Control` of `expires`.
-    fn response_edits<'s>(&'s self, lifetime: Option<&'s str>) -> Vec<HeaderEdit<'s>> {
+    pub(super) fn response_edits<'s>(&'s self, lifetime: Option<&'s str>) -> Vec<HeaderEdit<'s>> {
         let mut edits = Vec::new();
         if let Some((directive, value)) = self.get("expires").zip(lifetime) {
             edits.push(HeaderEdit { directive, operation: "set", name: "Cache-Control", value });
@@ -107,7 +107,7 @@ impl State<'_> {
     }
 
     /// The `Cache-Control` of `expires`.
-    fn lifetime(&self) -> Option<String> {
+    pub(super) fn lifetime(&self) -> Option<String> {
         let expires = self.get("expires")?;
         let seconds = match self.constant(expires, 0).as_deref() {
             Ok("off" | "") => return None,

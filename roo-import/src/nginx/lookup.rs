@@ -295,7 +295,7 @@ fn moved_items(document: &Value, path: &str) -> Vec<String> {
 }
 
 /// The headers that these edits set or add, each with its values joined.
-fn values(edits: &Value) -> serde_json::Map<String, Value> {
+pub(super) fn values(edits: &Value) -> serde_json::Map<String, Value> {
     let joined = |value: &Value| value.as_str().map_or_else(|| Vec::from_iter(texts(value)).join(", "), str::to_owned);
     members(&edits["set"])
         .chain(members(&edits["add"]))
@@ -314,7 +314,7 @@ fn setting_in_words(field: &str) -> String {
 }
 
 /// The names of the response headers that a document removes.
-fn hidden_headers(document: &Value) -> BTreeSet<String> {
+pub(super) fn hidden_headers(document: &Value) -> BTreeSet<String> {
     texts(&document["headers"]["response"]["remove"]).map(str::to_ascii_lowercase).collect()
 }
 

@@ -3,6 +3,8 @@
 mod access;
 mod content;
 mod directives;
+mod download_denials;
+mod download_headers;
 mod downloads;
 mod files;
 mod headers;

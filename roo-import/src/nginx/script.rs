@@ -315,7 +315,7 @@ fn file_test(step: &Directive) -> Option<&str> {
 }
 
 /// The arguments of an `if`, without its parentheses.
-fn words(step: &Directive) -> Vec<&str> {
+pub(super) fn words(step: &Directive) -> Vec<&str> {
     let mut words: Vec<&str> = step.args.iter().map(String::as_str).collect();
     let last = words.pop().and_then(|last| last.strip_suffix(')'));
     words.extend(last.filter(|last| !last.is_empty()));

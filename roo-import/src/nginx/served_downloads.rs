@@ -52,6 +52,7 @@ fn remove_directory(document: &mut Value, directory: &str) -> bool {
     let is_removed = prefixes.len() < count;
     if prefixes.is_empty() {
         remove(document, FIELD);
+        remove(document, super::download_denials::FIELD);
     }
     is_removed
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::syntax::{Directive, named};
-use super::{Http, State, directives, lookup};
+use super::{Http, State, directives, download_headers, lookup};
 use crate::output::{self, ANY_HOST, GIVE_HOSTS, Origin, Sites};
 use crate::rule::{self, Outcome, Rules};
 use crate::{Context, quoted};
@@ -219,7 +219,7 @@ fn serve<'a>(context: &'a Context<'a>, http: &'a Http, origin: &'a Origin, serve
     let guards = state.client_tls()?;
     let rules = rule::edit(state.run(&server.block)?, |mut document| {
         guards.iter().for_each(|guards| document["client_tls"] = guards.clone());
-        Ok(lookup::finish(document))
+        download_headers::finish(context, lookup::finish(document))
     });
     // Rules that have become equal are joined.
     let branches = rules.into_iter().map(|rule| (rule.when, Ok(rule::always(rule.document, &rule.place))));

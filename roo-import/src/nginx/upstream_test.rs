@@ -101,7 +101,6 @@ fn an_internal_directory_gives_no_download_if_that_would_hide_public_files() {
         ("", "location /media/ { root /srv; }", true),
         ("", "location /files/ { alias /srv/media/; }", true),
         ("", r"location ~ \.png$ { root /srv/media; }", true),
-        ("", "location /a/ { root /srv/media; error_page 404 /p/404.html; }", true),
         ("", "location /static/ { root /srv; }", false),
         ("", "location /static/ { alias /srv/media/static/; }", false),
         ("", "location /files/ { alias /srv/media/; } location /files/p/ { return 404; }", false),
@@ -121,6 +120,69 @@ fn an_exact_internal_location_that_the_configuration_uses_itself_is_not_reported
         "location /a/ { rewrite ^ /b last; } location = /b { internal; return 204; }",
     ] {
         assert_eq!(faithful(&site("", &format!("{body} {APP}")))["to"], "http://app");
+    }
+}
+
+#[test]
+fn internal_error_pages_are_no_downloads() {
+    for body in [
+        "error_page 502 /50x.html; location /50x.html { internal; }",
+        "error_page 502 /errors/502.html; location /errors/ { internal; }",
+        "location /404.html { internal; }",
+    ] {
+        let import = site("", &format!("root /srv; {body} {APP}"));
+        assert!(!import.document.to_string().contains("accel_redirect"), "{body}: {import:?}");
+        assert!(specific(&import, "shop.test").iter().all(|it| !it.contains("X-Accel-Redirect")), "{body}: {import:?}");
+    }
+}
+
+#[test]
+fn a_download_gets_the_headers_of_its_internal_location() {
+    let passed = "add_header Content-Security-Policy $upstream_http_content_security_policy;";
+    for (server, own, internal, headers) in [
+        ("add_header X-A 1;", "", "", Value::Null),
+        ("add_header X-A 1;", "add_header X-App 1;", "", json!({ "x-a": "1", "x-app": "" })),
+        ("", "", "add_header X-A 1; expires 1h;", json!({ "x-a": "1", "cache-control": "max-age=3600" })),
+        ("", "expires 7d;", "", json!({ "cache-control": "no-store" })),
+        ("", "", "add_header Cache-Control 'public, max-age=9';", json!({ "cache-control": "private, max-age=9" })),
+        ("", "", passed, Value::Null),
+    ] {
+        let locations =
+            format!("location / {{ proxy_pass http://app; {own} }} location /p/ {{ internal; root /srv; {internal} }}");
+        let import = site("", &format!("{server} {locations}"));
+        assert_eq!(rule_for(&import, "/")["files"]["headers"], headers, "{server} {locations}");
+        assert_eq!(import.errors, [""; 0]);
+    }
+}
+
+#[test]
+fn a_download_obeys_the_locations_that_take_its_path() {
+    for (modifier, others, denied) in [
+        ("", r"location ~ /\. { deny all; }", json!(r"/\.")),
+        ("", r"location ~ /\.(?!well-known).* { deny all; }", json!(r"/\..*")),
+        ("", r"location ~* \.key$ { return 404; } location = /p/a { deny all; }", json!(r"(?:(?i)\.key$)|^/p/a$")),
+        ("", "location ~ ^/admin/ { deny all; } location /private/ { deny all; }", Value::Null),
+        ("", "location ~ ^/(a|b)/x { deny all; } location ~ ^/(a|p)/x { deny all; }", json!("^/(a|p)/x")),
+        ("", "location /p/eu/ { internal; alias /srv/eu/; }", Value::Null),
+        ("^~", r"location ~ /\. { deny all; } location /p/keys/ { deny all; }", json!("^/p/keys/")),
+        ("^~", r"if ($uri ~ \.bak$) { return 403; }", json!(r"\.bak$")),
+    ] {
+        let import = site("", &format!("location {modifier} /p/ {{ internal; root /srv; }} {others} {APP}"));
+        assert_eq!(faithful(&import)["accel_deny"], denied, "{others}");
+    }
+}
+
+#[test]
+fn a_rule_is_closed_if_its_downloads_would_lose_a_header_or_a_denial() {
+    let php = r"root /srv/www; location ~ \.php$ { fastcgi_pass php:9000; }";
+    for (internal, others, path) in [
+        ("add_header Content-Disposition $arg_name;", APP.to_owned(), "/"),
+        ("add_header X-A 1;", format!("location /q/ {{ internal; root /srv; }} {APP}"), "/"),
+        ("add_header Content-Security-Policy sandbox;", php.to_owned(), "/a.php"),
+        ("", format!(r"location ~ ^/p/(a)\1 {{ deny all; }} {APP}"), "/"),
+    ] {
+        let import = site("", &format!("location /p/ {{ internal; root /srv; {internal} }} {others}"));
+        assert!(rule_for(&import, path)["closed"].is_string(), "{internal} {others}: {import:?}");
     }
 }
 
