@@ -160,6 +160,7 @@ async fn a_stranger_is_refused() -> Result<()> {
     let cluster = Cluster::start(&context, 3, &[]).await?;
     let peers = cluster.nodes.iter().map(|node| node.raft.to_string()).collect::<Vec<_>>().join(",");
     let stranger = Start::new(&context, "stranger")
+        .root_token()
         .args(["--secret", "a secret that is another one", "--peers", &peers, "--start-delay", "0"])
         .spawn()
         .await?;

@@ -68,8 +68,15 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     let (mut command, files) = (unit_command(&root, &unit_file, [http, https, api])?, root.join("usr/share/doc/roo"));
     command.env("ROO_FILE_ROOTS", &files);
     let process = Process::spawn(command, &context.path("roo.log"))?;
-    let (api, upstream) = (Api { address: api, token: None }, Upstream::saying("packaged").await?);
+    let upstream = Upstream::saying("packaged").await?;
+    let cli = || {
+        let mut command = Command::new(root.join("usr/bin/roo"));
+        command.env("ROO_DATA_DIR", root.join("var/lib/roo"));
+        command
+    };
     until("the packaged node serves a route", async || {
+        let token = succeed(cli().arg("token")).await?;
+        let api = Api { address: api, token: Some(token.trim().to_owned()) };
         api.put("com.roo.host:shop.test:http", upstream.url()).await?;
         let response = send(http, request(Method::GET, "shop.test", "/", "")).await?;
         ensure!(response.status == 200 && response.text().contains("packaged"), "{response:?}");
@@ -77,8 +84,7 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
         let response = send(http, request(Method::GET, "files.test", "/copyright", "")).await?;
         ensure!(response.status == 200 && response.text().contains("MIT"), "{response:?}");
         api.put("com.roo.host:secure.test:https", upstream.url()).await?;
-        let mut root_certificate = Command::new(root.join("usr/bin/roo"));
-        let ca = succeed(root_certificate.args(["ca", "root", "--addr", &api.address.to_string()])).await?;
+        let ca = succeed(cli().args(["ca", "root", "--addr", &api.address.to_string()])).await?;
         let response = Https::trusting(&ca)?.get(https, "secure.test", "/").await?;
         ensure!(response.status == 200 && response.text().contains("packaged"), "{response:?}");
         Ok(())

@@ -176,7 +176,7 @@ async fn a_cluster_changes_its_secret_while_it_is_written_to() -> Result<()> {
     let newcomer = |secret: &'static str, name: &str| {
         Start::new(&context, name).args(["--secret", secret, "--peers", &peers, "--start-delay", "0"])
     };
-    let outdated = newcomer(SECRET, "outdated").spawn().await?;
+    let outdated = newcomer(SECRET, "outdated").root_token().spawn().await?;
     until("a node with the former secret is refused", async || {
         let output = outdated.process.output();
         ensure!(output.contains("normal while a new node on Swarm waits for the secret"), "{}", tail(&output));

@@ -53,7 +53,7 @@ async fn each_wait_of_a_new_node_has_its_own_fix() -> Result<()> {
     let nameless = Start::new(&context, "nameless").secret()?.args(["--dns", "roo.test", "--resolver", &absent]);
     let nameless = nameless.spawn().await?;
     let unattested = Start::new(&context, "unattested").args(["--peers", &absent, "--swarm", "--docker-host", &socket]);
-    let unattested = unattested.spawn().await?;
+    let unattested = unattested.root_token().spawn().await?;
     waits_for(&alone, &["1 of 2 respond", &format!("no response from {absent}"), "Fix: start the other nodes"]).await?;
     waits_for(&nameless, &["the addresses of roo.test", "Fix: make that name resolve"]).await?;
     waits_for(&unattested, &["the Docker daemon", "Fix: create the Docker secret"]).await?;

@@ -56,7 +56,7 @@ async fn two_of_three(context: &Context, third: &[Value]) -> Result<(Daemon, Vec
         let script = format!(r#"mount --bind '{}/hosts' /etc/hosts && exec "$0" "$@""#, directory.display());
         let start = Start::new(context, &format!("node{machine}")).raft(SocketAddr::from((address(machine), 6300)));
         let start = start.under(["unshare", "--mount", "sh", "-c", &script].map(str::to_owned));
-        nodes.push(start.args(daemon.args()).args(["--peers", "127.0.1.1:6300"]).spawn().await?);
+        nodes.push(start.root_token().args(daemon.args()).args(["--peers", "127.0.1.1:6300"]).spawn().await?);
     }
     Ok((daemon, nodes))
 }

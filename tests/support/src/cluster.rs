@@ -111,6 +111,13 @@ impl Start {
         Ok(self.args(["--secret", SECRET]))
     }
 
+    /// Gives the node a root token without a secret. A node that has not joined a cluster admits nobody without a token.
+    pub fn root_token(mut self) -> Self {
+        const TOKEN: &str = "a-root-token-for-the-tests";
+        self.token = Some(TOKEN.to_owned());
+        self.args(["--token", TOKEN])
+    }
+
     /// Gives a node that has the secret of the tests another one in its place. Its token stays as it was.
     pub fn with_secret(mut self, secret: &str) -> Self {
         for argument in self.args.iter_mut().filter(|argument| *argument == SECRET) {
