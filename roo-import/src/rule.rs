@@ -145,7 +145,7 @@ pub(super) fn guarded(mut document: Value, guards: &Value) -> Result<Value, Stri
             _ => return Err(format!("has two different values for `{name}` on one request; keep one")),
         }
     }
-    // Roo redirects before it authenticates, and sends a fixed response after that.
+    // Roo sends a redirect that keeps the path before it authenticates, and a fixed response after that.
     if document.get("auth").is_some()
         && let Some(redirect) = remove(&mut document, "redirect")
     {

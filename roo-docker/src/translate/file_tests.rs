@@ -47,3 +47,17 @@ fn an_empty_ip_strategy_limits_each_client() {
         r#"{"max_in_flight_per_client":2}"#
     );
 }
+
+#[test]
+fn an_open_router_below_a_protected_one_does_not_inherit() {
+    let routers = json!({
+        "web": { "rule": "Host(`a.example`)", "tls": {}, "service": "site", "middlewares": ["lan"] },
+        "api": { "rule": "Host(`a.example`) && PathPrefix(`/api/`)", "tls": {}, "service": "site" },
+    });
+    let services = json!({ "site": { "loadBalancer": { "servers": [{ "url": "http://a:1" }] } } });
+    let middlewares = json!({ "lan": { "ipAllowList": { "sourceRange": ["10.0.0.0/8"] } } });
+    let file = json!({ "http": { "routers": routers, "services": services, "middlewares": middlewares } });
+    let routes = convert_traefik_files(&[file], &LabelSources::default()).unwrap().document["routes"].take();
+    let opt_outs = ["https://a.example", "https://a.example/api/"].map(|rule| &routes[rule]["no_inherit"]);
+    assert_eq!(opt_outs, [&Value::Null, &json!(true)], "{routes}");
+}

@@ -2,6 +2,7 @@
 
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod inheritance;
 mod nginx_proxy;
 mod overlay;
 mod traefik;
@@ -64,11 +65,14 @@ pub fn translate(descriptions: &mut [Description], sources: &LabelSources) -> Tr
     if sources.traefik {
         drafts = traefik::translate(descriptions, sources, &mut translation.problems);
     }
+    for description in descriptions.iter().filter(|it| sources.nginx_proxy && limits::exceeded(it).is_none()) {
+        let route = nginx_proxy::translate(description, &mut translation.problems);
+        drafts.entry(description.name.clone()).or_default().routes.extend(route);
+    }
+    inheritance::opt_out(drafts.values_mut().flat_map(|draft| &mut draft.routes));
+
     for description in descriptions.iter_mut().filter(|description| limits::exceeded(description).is_none()) {
-        let mut draft = drafts.remove(&description.name).unwrap_or_default();
-        if sources.nginx_proxy {
-            draft.routes.extend(nginx_proxy::translate(description, &mut translation.problems));
-        }
+        let draft = drafts.remove(&description.name).unwrap_or_default();
         if !draft.routes.is_empty() {
             let added = overlay::apply(description, draft, &mut translation.problems);
             translation.labels.insert(description.name.clone(), added);

@@ -375,32 +375,32 @@ proptest! {
 }
 
 #[test]
-fn a_redirect_that_follows_a_login_is_served_with_a_warning() {
-    let middlewares = [
+fn a_route_that_is_open_in_the_other_proxy_does_not_inherit() {
+    let lines = [
         "m.password.basicauth.users=ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=",
-        "m.sso.forwardauth.address=http://auth:9091/verify",
-        "m.lan.ipallowlist.sourcerange=10.0.0.0/8",
-        "m.https.redirectscheme.scheme=https",
-        "m.moved.redirectregex.regex=/old",
-        "m.moved.redirectregex.replacement=/new",
-        "m.both.chain.middlewares=sso,moved",
+        "r.web.middlewares=password",
+        "r.same.rule=Host(`a.example`) && PathPrefix(`/same/`)",
+        "r.same.middlewares=password",
+        "r.same.tls=true",
+        "r.plain.rule=Host(`a.example`)",
+        "r.plain.entrypoints=web",
+        "r.other.rule=Host(`b.example`) && PathPrefix(`/api/`)",
     ];
-    for (names, is_warned) in [
-        ("password,moved", true),
-        ("sso,lan,moved", true),
-        ("both", true),
-        ("moved,password", false),
-        ("lan,moved", false),
-        ("password,https", false),
-    ] {
-        let listed = format!("r.web.middlewares={names}");
-        let (routes, problems) = site(&[&middlewares[..], &[&listed]].concat());
-        assert!(routes.len() == 1 && !routes[0].contains("closed"), "{names}: {routes:?}");
-        assert_eq!(problems.len(), usize::from(is_warned), "{names}: {problems:?}");
-        assert!(problems.iter().all(|it| it.contains("anybody can see the target")), "{names}: {problems:?}");
-        // Other routers may list the same middleware before their login, so the warning is about this router's list.
-        assert!(problems.iter().all(|it| it.contains("routers.web.middlewares")), "{names}: {problems:?}");
-    }
+    let api = service("api", &["r.api.rule=Host(`a.example`) && PathPrefix(`/api/`)", "r.api.tls=true"]);
+    let with_variables = |name: &str, variables: &[&str]| {
+        let own = ["VIRTUAL_HOST=c.example", "VIRTUAL_PORT=80", "HTTPS_METHOD=nohttp"].iter().chain(variables);
+        let pairs = own.map(|line| line.split_once('=').unwrap());
+        let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Description { name: name.to_owned(), environment, ..Description::default() }
+    };
+    let lan = with_variables("lan", &["NETWORK_ACCESS=internal"]);
+    let hook = with_variables("hook", &["VIRTUAL_PATH=/hook"]);
+
+    let (routes, _) = routes(vec![service("web", &[&SITE[..], &lines].concat()), api, lan, hook]);
+    let opted_out = routes.iter().filter_map(|route| route.strip_suffix(" no_inherit=true"));
+    let mut opted_out = Vec::from_iter(opted_out);
+    opted_out.sort_unstable();
+    assert_eq!(opted_out, ["http://a.example", "https://a.example/api/", "https://c.example/hook/"], "{routes:?}");
 }
 
 #[test]

@@ -228,11 +228,16 @@ impl Control {
         let Explainer { effects, reply, forwarded, .. } =
             Explainer::run((&**entry, &*self.0), &request, &url, asked.client);
         explained.policies = effects;
+        if entry.redirects_to_https() && admitted.is_none_or(|version| version.is_ok()) {
+            explained.policies.retain(|effect| effect.policy == "inherited");
+            return (explained, None);
+        }
 
         let routed = match admitted.and_then(Result::err) {
             Some(other) => {
                 let refusal = index.refusal(place, &facts);
-                explained.policies.insert(0, bypass_effect(refusal, other));
+                let opt_out = index.hidden_path_opt_out(place, other, &facts);
+                explained.policies.insert(0, bypass_effect(refusal, other, opt_out));
                 Err(Failure::Policy(refusal))
             }
             None if picked.is_none() => Err(Failure::NoUpstream),
@@ -293,10 +298,11 @@ fn place_of(index: &Index, entry: &Entry) -> Option<usize> {
 }
 
 /// Describes the refusal of a request that would bypass a guard of `guarded`.
-fn bypass_effect(refusal: &Refusal, guarded: &Choice) -> PolicyEffect {
+fn bypass_effect(refusal: &Refusal, guarded: &Choice, opt_out: Option<&str>) -> PolicyEffect {
     let other = &guarded.members[0].entry.origin;
     let how = if refusal.status.is_redirection() { "redirected to its final slash" } else { "refused with 400" };
-    let effect = format!("{how}: an upstream may read it as a path of {other}");
+    let opt_out = opt_out.map(|fix| format!("; {fix}")).unwrap_or_default();
+    let effect = format!("{how}: an upstream may read it as a path of {other}{opt_out}");
     PolicyEffect { policy: "path".to_owned(), effect }
 }
 

@@ -151,6 +151,8 @@ impl<'a> Outgoing<'a> {
                         self.write_cookies(out);
                     }
                 }
+                // A load balancer appends to `X-Forwarded-For`, but passes a visitor's own `X-Real-IP` on.
+                Kind::Claim(Claim::XRealIp) if self.behind.is_some() => {}
                 Kind::Claim(claim) if self.peer.trusted && !self.peer.claims(claim) => {
                     write_passed(out, field, capitalize);
                 }
@@ -208,11 +210,10 @@ impl<'a> Outgoing<'a> {
         if !given(Claim::XForwardedProto) {
             write_field(out, "X-Forwarded-Proto", peer.reported_scheme.as_str().as_bytes());
         }
-        if !given(Claim::XRealIp) {
-            match self.behind {
-                Some(client) => write_field(out, "X-Real-IP", client.to_string().as_bytes()),
-                None => write_field(out, "X-Real-IP", peer.address.as_bytes()),
-            }
+        match self.behind {
+            Some(client) => write_field(out, "X-Real-IP", client.to_string().as_bytes()),
+            None if given(Claim::XRealIp) => {}
+            None => write_field(out, "X-Real-IP", peer.address.as_bytes()),
         }
         if !given(Claim::XForwardedHost) {
             write_field(out, "X-Forwarded-Host", &self.target.field);

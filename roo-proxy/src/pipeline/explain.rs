@@ -144,7 +144,6 @@ impl<'a> Explainer<'a> {
             }
             None => return,
             Some(_) if entry.route.get(crate::fields::keys::CDN_CACHE) => "not private: the route has cdn_cache",
-            Some(_) if entry.allows_cdn_cache => "not private: the route's own Cache-Control has public or s-maxage",
             Some(AdmittedBy::Login) => "private: the request needs a login",
             Some(_) if !has_proxies => "not private: no proxy in front of Roo may pass a visitor's address on",
             Some(AdmittedBy::Address(field)) => {
@@ -152,6 +151,9 @@ impl<'a> Explainer<'a> {
             }
             Some(AdmittedBy::ExceptedNetwork) => {
                 "private if a proxy passes the visitor's address on: a policy excepts that address"
+            }
+            Some(AdmittedBy::UnrefusedNetwork) => {
+                "private if a proxy passes the visitor's address on: another rule refuses clients by match.not.clients"
             }
         };
         self.response_effect("cdn_cache", format!("the response is {effect}"));

@@ -261,7 +261,10 @@ fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Rout
         if rules.first().asked.is_some() {
             return Err(Failure::Misdirected);
         }
-        return select(client, rules, request)?.map(RouteMatch::Route).ok_or(Failure::Policy(&UNKNOWN_PATH));
+        return match select(client, rules, request)? {
+            Some(entry) if entry.redirects_to_https() => redirect_to_https(client, target, request),
+            found => found.map(RouteMatch::Route).ok_or(Failure::Policy(&UNKNOWN_PATH)),
+        };
     }
     let version = shared.routes.version();
     if let Some(entry) = target.route(version) {
@@ -299,16 +302,22 @@ pub(super) fn select_or_redirect(
 ) -> Result<RouteMatch, Failure> {
     if let Some(rules) = rules {
         check_connection(client, target, rules.first())?;
-        if let Some(entry) = select(client, rules, request)? {
-            return Ok(RouteMatch::Route(entry));
+        match select(client, rules, request)? {
+            Some(entry) if entry.redirects_to_https() => entry.log_inheritance(),
+            Some(entry) => return Ok(RouteMatch::Route(entry)),
+            None => {}
         }
     }
     if redirects() {
-        let shared = &client.worker.shared;
-        let port = shared.routes.load().redirect_port(&target.host, shared.https_port);
-        return Ok(RouteMatch::Redirect(to_https(target, port, &request.path)?));
+        return redirect_to_https(client, target, request);
     }
     Err(if rules.is_some() { Failure::Policy(&UNKNOWN_PATH) } else { Failure::UnknownHost })
+}
+
+fn redirect_to_https(client: &Client, target: &Target, request: &Request<'_>) -> Result<RouteMatch, Failure> {
+    let shared = &client.worker.shared;
+    let port = shared.routes.load().redirect_port(&target.host, shared.https_port);
+    Ok(RouteMatch::Redirect(to_https(target, port, &request.path)?))
 }
 
 /// Looks up the rules of a target, and remembers them for the connection.

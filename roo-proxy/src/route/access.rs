@@ -1,5 +1,7 @@
 //! Which clients a rule admits, in a form that can be compared.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::networks::NetworkSet;
@@ -148,6 +150,62 @@ fn covers(field: &Field, own: &Parsed, other: &Parsed) -> bool {
     }
 }
 
+/// The login and the client lists of a route, as an object of its top-level fields.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Protection(Parsed);
+
+impl Protection {
+    /// `route` has its named policies merged in.
+    pub(crate) fn of(route: &RouteDocument) -> Protection {
+        let mut tree = route.settings_tree();
+        let access = Access::of(&tree);
+        let names = access.fields().filter_map(|field| field.path().split('.').next());
+        let names: BTreeSet<&str> = names.filter(|name| !matches!(*name, "closed" | "policies")).collect();
+        Protection(Parsed::object(names.into_iter().map(|name| (name, tree.take(name)))))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.names().next().is_none()
+    }
+
+    /// Such as `auth` and `allow_clients`.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.members().map(|(name, _)| name)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        !self.0[name].is_unset()
+    }
+
+    /// The fields that `other` does not have.
+    pub(crate) fn without(&self, other: &Protection) -> Protection {
+        let kept = self.0.members().filter(|(name, _)| !other.has(name));
+        Protection(Parsed::object(kept.map(|(name, value)| (name, value.clone()))))
+    }
+
+    /// The fields of both, which have none in common.
+    pub(crate) fn and(&self, other: &Protection) -> Protection {
+        let both = self.0.members().chain(other.0.members());
+        Protection(Parsed::object(both.map(|(name, value)| (name, value.clone()))))
+    }
+
+    pub(crate) fn access(&self) -> Access {
+        Access::of(&self.0)
+    }
+
+    /// The order of a list and the realm of a password do not matter.
+    pub(crate) fn admits_same_clients(&self, other: &Protection) -> bool {
+        self == other || self.access().compare(&other.access()) == Strictness::Equal
+    }
+
+    /// `route` with these fields too.
+    pub(crate) fn added_to(&self, route: &RouteDocument) -> RouteDocument {
+        let mut tree = route.settings_tree();
+        self.0.members().for_each(|(name, value)| tree.set(name, value.clone()));
+        route.with_access_settings(&tree)
+    }
+}
+
 impl Field {
     /// Whether the value `new` of a restriction may admit a client that `old` refuses. True if they differ and one is invalid.
     pub fn admits_more(&'static self, old: &Value, new: &Value) -> bool {
@@ -225,7 +283,28 @@ impl RouteDocument {
         let protecting = fields::root().children().filter(|field| field.protects() && field.path() != "closed");
         let protecting = protecting.filter(|field| field.per_origin().is_none());
         protecting.for_each(|field| own.set(field.name(), theirs.take(field.name())));
-        self.with_settings(&own)
+        self.with_access_settings(&own)
+    }
+
+    fn with_access_settings(&self, tree: &Parsed) -> RouteDocument {
+        self.with_settings(tree)
             .unwrap_or_else(|| self.to_closed_document(super::document::view_mismatch().to_string()))
+    }
+
+    /// Whether it answers with a fixed error.
+    pub(crate) fn is_block(&self) -> bool {
+        self.has(fields::keys::RESPOND_STATUS) && self.get(fields::keys::RESPOND_STATUS).as_u16() >= 400
+    }
+
+    /// Whether some requests reach an upstream or files.
+    pub(crate) fn forwards(&self) -> bool {
+        self.upstreams().next().is_some() && self.settings().redirects.iter().all(|redirect| redirect.from.is_some())
+    }
+
+    /// Whether a closed route restricts access once it is served again. Invalid labels close a route only if they may do so.
+    pub(crate) fn may_be_protected_when_open(&self) -> bool {
+        self.has_unreadable_protection
+            || self.source.as_deref().is_some_and(super::is_from_labels)
+            || self.access().fields().any(|field| field.path() != "closed")
     }
 }

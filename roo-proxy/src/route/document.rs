@@ -40,6 +40,18 @@ pub struct RouteDocument {
     standby: Option<Arc<[Weighted]>>,
     /// Set if it is closed because a setting that protects its whole origin is invalid.
     pub(super) closes_origin: bool,
+    /// Set if it is closed because its stored value is invalid, and that value may restrict access.
+    pub(super) has_unreadable_protection: bool,
+}
+
+/// The `source` of a route from the labels of a Swarm service starts with this.
+pub const SWARM_SOURCE_PREFIX: &str = "docker:";
+/// The same for a standalone container.
+pub const CONTAINER_SOURCE_PREFIX: &str = "container:";
+
+/// Whether a route with this `source` was written from Docker labels.
+pub fn is_from_labels(source: &str) -> bool {
+    [SWARM_SOURCE_PREFIX, CONTAINER_SOURCE_PREFIX].iter().any(|prefix| source.starts_with(prefix))
 }
 
 /// The feature level of `site:` and `file:` destinations.
@@ -141,6 +153,12 @@ impl RouteDocument {
         self.destinations().chain(self.file_source().map(|files| &files.as_upstream))
     }
 
+    /// Whether one of its [upstreams](RouteDocument::upstreams) is only in `standby`.
+    pub(crate) fn is_standby(&self, upstream: &Destination) -> bool {
+        let has = |list: &[Weighted]| list.iter().any(|to| to.destination == *upstream);
+        has(self.standby()) && !has(&self.to)
+    }
+
     /// The site or directory in `to`, or else `files.root`.
     pub(crate) fn file_source(&self) -> Option<&FileSource> {
         self.files().or(self.files_root())
@@ -192,8 +210,17 @@ impl RouteDocument {
 
     /// Sets or removes the field `scoped`.
     pub fn set_scoped(&mut self, is_scoped: bool) {
+        self.set_flag(keys::SCOPED, is_scoped);
+    }
+
+    /// Removes the field `no_inherit`.
+    pub fn remove_no_inherit(&mut self) {
+        self.set_flag(keys::NO_INHERIT, false);
+    }
+
+    fn set_flag(&mut self, key: Key<bool>, value: bool) {
         let mut rest = self.extension.added_to(Parsed::object([]));
-        rest.set(keys::SCOPED.path(), is_scoped.member());
+        rest.set(key.path(), value.member());
         self.extension = Extension::of(&rest, true);
     }
 
@@ -279,6 +306,7 @@ impl RouteDocument {
             is_fastcgi: self.is_fastcgi,
             standby: self.standby.clone(),
             closes_origin: self.closes_origin,
+            has_unreadable_protection: self.has_unreadable_protection,
         })
     }
 
@@ -355,6 +383,7 @@ impl RouteDocument {
             is_fastcgi,
             standby: (!standby.is_empty()).then(|| standby.into()),
             closes_origin: false,
+            has_unreadable_protection: false,
         };
         if is_fastcgi {
             fastcgi::check_route(&route)?;

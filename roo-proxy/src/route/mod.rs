@@ -41,9 +41,10 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::proxy_protocol::ProxyProtocol;
+pub(crate) use access::Protection;
 pub use access::{Access, Strictness};
 use destination::Destination;
-pub use document::RouteDocument;
+pub use document::{CONTAINER_SOURCE_PREFIX, RouteDocument, SWARM_SOURCE_PREFIX, is_from_labels};
 pub use ejection::Ejection;
 pub use error::RouteError;
 use protocol::Protocol;

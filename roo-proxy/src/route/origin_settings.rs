@@ -216,6 +216,9 @@ impl RouteDocument {
         let mut closed = RouteDocument::from(Route::closed_from(stored, reason));
         closed.set_origin_settings(&settings);
         closed.closes_origin = closes_origin;
+        // A field of a later release may restrict access too.
+        let mut names = document.as_object().into_iter().flat_map(|members| members.keys());
+        closed.has_unreadable_protection = names.any(|name| fields::get(name).is_none_or(Field::protects));
         closed
     }
 }

@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
+use super::admitted_by::StrangerRule;
 use super::client_counts::ClientCounts;
 use super::exceptions::{Derived, Lifted};
 use super::identity::identity_headers;
+use super::inheritance::Inheritance;
+use super::log_once::LogOnce;
 use super::metrics::RouteMeasures;
 use crate::fields::keys;
 use crate::route::host::HostPattern;
@@ -37,7 +40,7 @@ pub(crate) struct Entry {
     pub(crate) waiters: AtomicUsize,
     /// The compiled policies, set by the first request; `None` if there are none. Their type belongs to `pipeline`.
     pub(crate) policies: OnceLock<Option<Box<dyn Any + Send + Sync>>>,
-    /// The identity headers that only other rules of the host set.
+    /// The identity headers that an application of the host may trust, and that this rule does not set.
     pub(crate) foreign_identity: Box<[http::HeaderName]>,
     /// Whether its origin has `clean_paths`.
     pub(super) cleans_paths: bool,
@@ -48,8 +51,9 @@ pub(crate) struct Entry {
     /// See [`exceptions`](super::exceptions).
     pub(super) derived: Box<[Arc<Entry>]>,
     pub(crate) lifted: Lifted,
-    /// See [`allows_cdn_cache`](super::admitted_by::allows_cdn_cache).
-    pub(crate) allows_cdn_cache: bool,
+    /// `None` if the other rules of its host change nothing about it.
+    pub(super) neighbours: Option<Arc<Neighbours>>,
+    pub(super) inheritance_log: LogOnce,
     /// The state of its limits, shared with the rules that are derived from it. The types belong to `pipeline`.
     pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
     /// What `max_connections` or `max_in_flight` counts. It outlives an edit, as connections and requests do.
@@ -57,6 +61,14 @@ pub(crate) struct Entry {
     /// The same for `max_in_flight_per_client`.
     pub(crate) open_by_client: Arc<ClientCounts>,
     measures: OnceLock<RouteMeasures>,
+}
+
+/// What the other rules of a host mean for one rule.
+#[derive(PartialEq)]
+pub(super) struct Neighbours {
+    pub(super) inheritance: Option<Inheritance>,
+    /// The rules that are tried before it, and that keep strangers from it.
+    pub(super) stranger_rules: Vec<Arc<StrangerRule>>,
 }
 
 impl Entry {
@@ -104,7 +116,7 @@ impl Entry {
 
     /// Whether it answers with a fixed error.
     pub(crate) fn is_block(&self) -> bool {
-        self.route.has(keys::RESPOND_STATUS) && self.route.get(keys::RESPOND_STATUS).as_u16() >= 400
+        self.route.is_block()
     }
 
     /// Call it last: the derived rules copy from this one.
@@ -117,7 +129,7 @@ impl Entry {
                 foreign_identity: all.filter(|name| !own.contains(name)).collect(),
                 key: self.key.clone(),
                 lifted,
-                allows_cdn_cache: self.allows_cdn_cache,
+                neighbours: self.neighbours.clone(),
                 counters: self.counters.clone(),
                 open: self.open.clone(),
                 open_by_client: self.open_by_client.clone(),
@@ -191,7 +203,8 @@ impl Entry {
             key: None,
             derived: Box::default(),
             lifted: Lifted::new(),
-            allows_cdn_cache: false,
+            neighbours: None,
+            inheritance_log: LogOnce::default(),
             counters: Arc::default(),
             open: Arc::default(),
             open_by_client: Arc::default(),

@@ -45,7 +45,7 @@ impl NamedPolicies {
     /// A rule of `a.test` names a login whose `hosts` are `other.test`, and which excepts `*/hook`:
     /// - Refused: `a.test/`.
     /// - Admitted: `a.test/hook`.
-    fn exceptions_for(&self, key: &RuleKey, named: &[PolicyName]) -> Lifted {
+    pub(super) fn exceptions_for(&self, key: &RuleKey, named: &[PolicyName]) -> Lifted {
         let policies = self.with_hosts.iter().filter(|own| self.selects(own, key) || named.contains(&own.name));
         policies.filter_map(|own| own.policy.exceptions(&own.name, key).map(Arc::new)).collect()
     }

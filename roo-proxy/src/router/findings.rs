@@ -23,8 +23,6 @@ pub struct RuleFinding {
     pub policy: Option<PolicyName>,
     /// Another rule whose settings it reveals.
     pub reveals: Option<RuleKey>,
-    /// Whether it is about a rule that takes requests from a stricter one.
-    pub is_overlap: bool,
     /// Whether it is about something that has expired.
     pub is_expiry: bool,
     /// Whether the rule lets clients reach something that another rule or a policy protects.
@@ -51,7 +49,6 @@ impl RuleFinding {
             fix: fix.into(),
             policy: None,
             reveals: None,
-            is_overlap: false,
             is_expiry: false,
             is_exposure: false,
             is_outage: false,
@@ -90,7 +87,6 @@ impl RouteTable {
         for rules in self.origins_of(host) {
             all.extend(self.host_policy_findings(rules));
             all.extend(rules.iter().flat_map(|rule| self.lockout_findings(rule)));
-            all.extend(self.hidden_path_findings(rules, None));
             all.extend(super::warnings::unshared_weights(rules));
         }
         all.sort();

@@ -19,6 +19,7 @@ use super::rewrite::{public_path, rewritten};
 use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
 use crate::fields::keys;
 use crate::route::Access;
+use crate::route::destination::Destination;
 
 /// How another path leads to the resource of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +76,8 @@ pub(crate) struct GuardCheck<'a> {
     pub(crate) facts: MatchInput<'a>,
     /// The path and query after `strip_prefix` and `rewrite`, if they change it.
     pub(crate) changed: Option<&'a str>,
+    /// Whether the request may go to the standby of its rule. Routing leaves that check to the moment of the failover.
+    pub(crate) to_standby: bool,
 }
 
 // The paths that a request reaches. Each `by_` function returns the place of a choice whose guard the request would bypass.
@@ -97,7 +100,43 @@ impl GuardCheck<'_> {
             return bypassed;
         }
 
-        self.by_spelling().or_else(|| self.by_upstream_path(&self.facts, self.changed.map(TargetScan::new), &|_| true))
+        self.by_spelling()
+            .or_else(|| self.by_upstream_path(&self.facts, self.changed.map(TargetScan::new), &|_| true))
+            .or_else(|| self.by_stripped_request())
+    }
+
+    fn by_stripped_request(&self) -> Option<usize> {
+        if !self.index.hides_paths || !self.entry.route.settings().changes_path() {
+            return None;
+        }
+        let changed = rewritten(self.entry, &self.facts.request.path).ok()??;
+        self.by_removed_prefix(TargetScan::new(&changed), &|_| true)
+    }
+
+    /// A fixed error covers the path that its application gets from a rule which removes a prefix.
+    ///
+    /// `/data` is hidden, and `/app` and `/other` strip their prefixes:
+    /// - Refused: `/app/data`.
+    /// - Admitted: `/other/data`, if `/other` has another upstream.
+    /// - Admitted: `/app/data` on a rule for that path.
+    fn by_removed_prefix(&self, target: TargetScan<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
+        let settings = self.entry.route.settings();
+        let removes_prefix = settings.strip_prefix.is_some() || self.only_removes_prefix(target.path);
+        if !removes_prefix || self.names_requested_path() {
+            return None;
+        }
+
+        let public = [target.path, target.query].concat();
+        let facts = self.facts.with_target(&public);
+        // Below a prefix that its own rule removes, the hidden path is not the application's path.
+        let is_same_application =
+            |other: &Entry| self.is_same_content(other) && !matches!(rewritten(other, &public), Ok(Some(_)));
+        self.covering(AliasKind::Upstream, &facts, &|other| {
+            other.denies
+                && !self.points_into(other, "")
+                && self.is_served_by(other, &facts, &is_same_application)
+                && counts(other)
+        })
     }
 
     /// A preflight that Roo answers itself reaches no upstream.
@@ -152,7 +191,9 @@ impl GuardCheck<'_> {
         }
 
         let changed = changed.map(|changed| changed.with_path(path));
-        self.by_upstream_path(facts, changed, &|other| self.avoids(via, other, None) && leads_there(other))
+        let counts = |other: &Choice| self.avoids(via, other, None) && leads_there(other);
+        self.by_upstream_path(facts, changed, &counts)
+            .or_else(|| self.by_removed_prefix(changed.filter(|_| self.index.hides_paths)?, &counts))
     }
 
     /// A restriction covers the path that its upstream gets: `changed`, or else that of `facts`. A rewrite is checked next.
@@ -166,7 +207,8 @@ impl GuardCheck<'_> {
         changed: Option<TargetScan<'_>>,
         counts: &dyn Fn(&Choice) -> bool,
     ) -> Option<usize> {
-        let entered = self.index.areas_of(self.entry).iter().find(|area| {
+        let mut areas = self.index.areas_of(self.entry).iter().filter(|area| self.to_standby || !area.is_for_standby);
+        let entered = areas.find(|area| {
             let other = &self.index.choices[area.restricted];
             area.is_entered(other, facts, changed) && self.avoids(AliasKind::Upstream, other, None) && counts(other)
         });
@@ -194,17 +236,13 @@ impl GuardCheck<'_> {
                 (strips || mount.is_empty() || self.rewrites_to(&public, target.path))
                     && !self.is_in_front_script(target.path)
                     && !self.points_into(other, mount)
-                    && self.is_served_by(other, &facts, &|other| is_same_content(self.entry, other))
+                    && self.is_served_by(other, &facts, &|other| self.is_same_content(other))
                     && counts(other)
             })
         })
     }
 
-    /// To an HTTP upstream, a rewrite that only removes a prefix is the same as `strip_prefix`, which no fixed error covers.
-    ///
-    /// `/old/PATH` is rewritten to `/PATH`, and `/b.php` is hidden:
-    /// - Refused: `/old/b.php` for a FastCGI upstream.
-    /// - Admitted: `/old/b.php` for an HTTP upstream.
+    /// To an HTTP upstream, a rewrite that only removes a prefix, such as `/old/PATH` to `/PATH`, is the same as `strip_prefix`.
     fn only_removes_prefix(&self, changed: &str) -> bool {
         let route = &self.entry.route;
         route.file_source().is_none() && !route.is_fastcgi() && self.facts.target.canonical().ends_with(changed)
@@ -280,13 +318,19 @@ impl GuardCheck<'_> {
         });
         is_ambiguous.then(|| found.unwrap_or(first))
     }
-}
 
-/// Whether two rules have the same files, or else share a destination.
-fn is_same_content(own: &Entry, other: &Entry) -> bool {
-    match own.route.file_source().zip(other.route.file_source()) {
-        Some((own, theirs)) => own == theirs,
-        None => other.route.upstreams().any(|theirs| own.route.upstreams().any(|own| own == theirs)),
+    /// Whether the request's rule and `other` have the same files, or else share a destination.
+    fn is_same_content(&self, other: &Entry) -> bool {
+        match self.entry.route.file_source().zip(other.route.file_source()) {
+            Some((own, theirs)) => own == theirs,
+            None => other.route.upstreams().any(|theirs| self.upstreams().any(|own| own == theirs)),
+        }
+    }
+
+    /// The upstreams that the request may reach.
+    fn upstreams(&self) -> impl Iterator<Item = &Destination> {
+        let route = &self.entry.route;
+        route.upstreams().filter(move |upstream| self.to_standby || !route.is_standby(upstream))
     }
 }
 

@@ -14,22 +14,57 @@ use crate::route::policy::placeholders::{Piece, pieces};
 pub(crate) const OIDC_HEADERS: [&str; 4] =
     ["x-forwarded-user", "x-forwarded-email", "x-forwarded-groups", "x-forwarded-preferred-username"];
 
+/// The headers by which Authelia, Authentik and oauth2-proxy name a user. An application behind forward auth may trust any of
+/// them, whether or not `copy_headers` lists it.
+const FORWARD_AUTH_HEADERS: [&str; 26] = [
+    "remote-email",
+    "remote-groups",
+    "remote-name",
+    "remote-user",
+    "x-auth-request-access-token",
+    "x-auth-request-email",
+    "x-auth-request-groups",
+    "x-auth-request-preferred-username",
+    "x-auth-request-user",
+    "x-authentik-email",
+    "x-authentik-entitlements",
+    "x-authentik-groups",
+    "x-authentik-jwt",
+    "x-authentik-meta-app",
+    "x-authentik-meta-jwks",
+    "x-authentik-meta-outpost",
+    "x-authentik-meta-provider",
+    "x-authentik-meta-version",
+    "x-authentik-name",
+    "x-authentik-uid",
+    "x-authentik-username",
+    "x-forwarded-access-token",
+    "x-forwarded-email",
+    "x-forwarded-groups",
+    "x-forwarded-preferred-username",
+    "x-forwarded-user",
+];
+
 /// The certificate of a client of `client_tls.ca` (RFC 9440).
 pub(crate) const CLIENT_CERT_HEADERS: [&str; 2] = ["client-cert", "client-cert-chain"];
 
 impl HostRoutes {
-    /// Tells each rule which identity headers only other rules of the host set.
+    /// Tells each rule which identity headers an application of the host may trust, and the rule does not set.
     pub(super) fn share_identity_headers(&mut self) {
         let rules = self.http.rules().chain(self.https.rules()).flat_map(|rules| rules.iter());
         // A closed rule has them only as it was written.
         // A rule whose whole path is excepted has them only in its other versions.
         let routes = rules.flat_map(|rule| rule.entry.versions().map(|version| &version.route).chain([rule.written()]));
-        let mut all: Vec<_> = routes.flat_map(identity_headers).collect();
+        let routes: Vec<&RouteDocument> = routes.collect();
+        let has_forward_auth = routes.iter().any(|route| !route.auth_services().is_empty());
+        let mut all: Vec<_> = routes.into_iter().flat_map(identity_headers).collect();
         all.sort_by(|a, b| a.as_str().cmp(b.as_str()));
         all.dedup();
         let foreign = |route: &RouteDocument| {
             let own = identity_headers(route);
-            all.iter().filter(|name| !own.contains(name)).cloned().collect()
+            let well_known = FORWARD_AUTH_HEADERS.into_iter().filter(|_| has_forward_auth).map(HeaderName::from_static);
+            let unlisted = well_known.filter(|name| !all.contains(name) && !sets(route, name));
+            all.iter().filter(|name| !own.contains(name)).cloned().chain(unlisted).collect()
         };
         for routes in [&mut self.http, &mut self.https] {
             for rules in routes.any.iter_mut().chain(routes.ports.iter_mut().map(|(_, rules)| rules)) {
@@ -39,6 +74,11 @@ impl HostRoutes {
             }
         }
     }
+}
+
+/// A route passes on the header of a login proxy in front of Roo by setting it to `{header.NAME}`.
+fn sets(route: &RouteDocument, name: &HeaderName) -> bool {
+    route.settings().headers.iter().flat_map(|headers| &headers.request.set).any(|(own, _)| own == name)
 }
 
 pub(super) fn identity_headers(route: &RouteDocument) -> Vec<HeaderName> {

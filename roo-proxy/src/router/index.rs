@@ -7,9 +7,10 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use super::Entry;
-use super::choice::Choice;
+use super::choice::{Choice, Member};
 use super::conditions::{MatchInput, tests_path};
 use super::guard::GuardCheck;
+use super::log_once::LogOnce;
 use super::rewrite::rewritten;
 use super::rules::Rule;
 use super::spelling::{TargetScan, cleaned};
@@ -52,6 +53,9 @@ pub(crate) struct Index {
     /// By the key of each rule that has any.
     guards: Map<Arc<str>, Vec<UpstreamGuard>>,
     spelling: SpellingCheck,
+    /// Whether any rule has a fixed error.
+    pub(super) hides_paths: bool,
+    hidden_path_log: LogOnce,
 }
 
 /// Which paths may have another reading that leads to a rule that restricts access or has a limit.
@@ -95,6 +99,8 @@ impl Index {
             prefixes,
             guards: upstream_guard::guards(&choices),
             spelling: spelling.unwrap_or(SpellingCheck::None),
+            hides_paths: choices.iter().any(|choice| choice.denies),
+            hidden_path_log: LogOnce::default(),
             choices,
         }
     }
@@ -107,7 +113,40 @@ impl Index {
     #[inline]
     pub(crate) fn select(&self, facts: &MatchInput<'_>) -> Result<Option<&Choice>, Failure> {
         let Some(place) = self.find(facts) else { return Ok(None) };
-        self.admit(place, facts, None).map(Some).map_err(|_| Failure::Policy(self.refusal(place, facts)))
+        self.admit(place, facts, None).map(Some).map_err(|guarded| self.refuse(place, guarded, facts))
+    }
+
+    #[cold]
+    fn refuse(&self, own: usize, guarded: &Choice, facts: &MatchInput<'_>) -> Failure {
+        if let Some(fix) = self.hidden_path_opt_out(own, guarded, facts).filter(|_| self.hidden_path_log.is_first()) {
+            let route = &self.choices[own].members[0].entry.origin;
+            let hidden_by = &guarded.members[0].entry.origin;
+            tracing::info!(%route, %hidden_by, path = ?facts.target.path, "refused a request that leads to a hidden path; {fix}");
+        }
+        Failure::Policy(self.refusal(own, facts))
+    }
+
+    /// How to serve a request that the choice at `own` changes to a path which `guarded` hides.
+    pub(crate) fn hidden_path_opt_out(
+        &self,
+        own: usize,
+        guarded: &Choice,
+        facts: &MatchInput<'_>,
+    ) -> Option<&'static str> {
+        let changes_path = self.choices[own].members[0].entry.route.settings().changes_path();
+        (changes_path && guarded.denies && facts.target.is_regular())
+            .then_some("to serve the requested path, give it a route of its own")
+    }
+
+    /// Whether the standby of `entry` could take a request for one of another rule, although its `to` could not.
+    pub(crate) fn guards_standby(&self, entry: &Entry, facts: &MatchInput<'_>) -> bool {
+        if !self.has_guards() {
+            return false;
+        }
+        let own = self.choices.iter().filter(|choice| choice.has_rule(entry)).flat_map(Choice::versions);
+        let mut members = own.filter(|version| version.lifted == entry.lifted).flat_map(|version| &version.members);
+        let member = members.find(|member| member.entry.origin == entry.origin);
+        member.is_some_and(|member| self.bypassed_by(member, facts, true).is_some())
     }
 
     /// The first version of the choice at `own` that may serve the request, after that of the entry `refused`.
@@ -169,21 +208,26 @@ impl Index {
     /// The choice whose guards the request could avoid by way of `own`.
     #[inline]
     fn bypassed(&self, own: &Choice, facts: &MatchInput<'_>) -> Option<&Choice> {
-        let is_plain = facts.target.is_regular() && self.has_one_reading(&facts.target);
-        if is_plain && !self.has_guards() {
+        if !self.has_guards() && facts.target.is_regular() {
             return None;
         }
-        own.members.iter().find_map(|member| {
-            let (entry, access) = (&*member.entry, &member.access);
-            let maps_paths = !entry.route.settings().rewrites.is_empty() || !self.areas_of(entry).is_empty();
-            if is_plain && !maps_paths {
-                return None;
-            }
-            // A path that cannot be rewritten is refused when it is forwarded.
-            let changed = maps_paths.then(|| rewritten(entry, &facts.request.path).ok()?).flatten();
-            let guard_check = GuardCheck { index: self, entry, access, facts: *facts, changed: changed.as_deref() };
-            Some(&self.choices[guard_check.bypassed_rule(None)?])
-        })
+        own.members.iter().find_map(|member| self.bypassed_by(member, facts, false))
+    }
+
+    fn bypassed_by(&self, member: &Member, facts: &MatchInput<'_>, to_standby: bool) -> Option<&Choice> {
+        let Member { entry, access, .. } = member;
+        let settings = entry.route.settings();
+        let is_plain = facts.target.is_regular() && self.has_one_reading(&facts.target);
+        let maps_paths = !settings.rewrites.is_empty() || !self.areas_of(entry).is_empty();
+        if is_plain && !maps_paths && !(self.hides_paths && settings.changes_path()) {
+            return None;
+        }
+
+        // A path that cannot be rewritten is refused when it is forwarded.
+        let changed = maps_paths.then(|| rewritten(entry, &facts.request.path).ok()?).flatten();
+        let guard_check =
+            GuardCheck { index: self, entry, access, facts: *facts, changed: changed.as_deref(), to_standby };
+        Some(&self.choices[guard_check.bypassed_rule(None)?])
     }
 
     /// Whether any rule has a restriction, a limit or a fixed error.

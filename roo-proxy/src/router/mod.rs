@@ -15,11 +15,14 @@ mod findings;
 pub(crate) mod guard;
 pub(crate) mod identity;
 pub(crate) mod index;
+pub(crate) mod inheritance;
 pub(crate) mod listener;
+pub(crate) mod log_once;
 pub(crate) mod metrics;
 mod openings;
 mod origin_settings;
 mod origin_warnings;
+mod overlap;
 mod policies;
 mod policy_findings;
 mod probe;
@@ -180,7 +183,7 @@ impl RouteTable {
         if changes.is_empty() {
             return;
         }
-        let after = Rules::changed(before.as_deref(), changes, &self.policies);
+        let after = Rules::changed(before.as_deref(), changes, &self.protected_https(origin), &self.policies);
         let count = |rules: Option<&Rules>| rules.map_or(0, |rules| rules.iter().count());
         self.len = self.len + count(after.as_ref()) - count(before.as_deref());
         match (&before, &after, port_of(origin)) {
@@ -191,7 +194,33 @@ impl RouteTable {
         self.replace(origin, after);
     }
 
+    /// For an HTTP origin, the HTTPS origins of its host that restrict access.
+    fn protected_https(&self, origin: &Origin) -> Vec<Arc<Rules>> {
+        let routes = self.host(&origin.host).filter(|_| origin.scheme == Scheme::Http);
+        let https = routes.into_iter().flat_map(|routes| routes.https.rules());
+        https.filter(|rules| rules.restricts_access).cloned().collect()
+    }
+
+    /// Serves the same routes again, after a change of something that they depend on.
+    fn rebuild(&mut self, rules: &Rules) {
+        let rebuilt = rules.merged_again(&self.protected_https(rules.origin()), &self.policies);
+        self.replace(rules.origin(), Some(rebuilt));
+    }
+
+    /// Also rebuilds the host's HTTP origins, which may have to begin or to stop redirecting to a protected HTTPS origin.
     fn replace(&mut self, origin: &Origin, rules: Option<Rules>) {
+        let before = self.rules_of(origin).map(Arc::as_ref);
+        let is_protected = before.into_iter().chain(&rules).any(|rules| rules.restricts_access);
+        self.replace_one(origin, rules);
+
+        if is_protected && origin.scheme == Scheme::Https {
+            let http = self.host(&origin.host).into_iter().flat_map(|routes| routes.http.rules());
+            let http: Vec<Arc<Rules>> = http.cloned().collect();
+            http.iter().for_each(|rules| self.rebuild(rules));
+        }
+    }
+
+    fn replace_one(&mut self, origin: &Origin, rules: Option<Rules>) {
         if let Some(before) = self.rules_of(origin).cloned() {
             self.accel_directories.remove(&before);
         }

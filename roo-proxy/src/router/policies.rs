@@ -23,6 +23,8 @@ pub(super) struct NamedPolicies {
     pub(super) exempt: Option<HostPattern>,
     /// The ports on which their client lists cover TCP rules too.
     pub(super) https_ports: Arc<[u16]>,
+    /// See [`RouteTable::set_labels_inherit`].
+    pub(super) labels_inherit: bool,
 }
 
 pub(super) struct HostPolicy {
@@ -43,6 +45,7 @@ impl NamedPolicies {
             with_hosts: Arc::default(),
             exempt: None,
             https_ports: Arc::new([Scheme::Https.default_port()]),
+            labels_inherit: true,
         }
     }
 
@@ -65,11 +68,23 @@ impl NamedPolicies {
 
     /// What a rule restricts without the policies of its host.
     pub(super) fn own_access(&self, rule: &Rule) -> Access {
-        let (mut own, covering) = (rule.written().clone(), self.of_host(rule.key()));
+        self.own_document(rule.key(), rule.written()).map_or_else(|_| rule.written().access(), |own| own.access())
+    }
+
+    /// A route with the policies that it names, apart from those of its host. The error is why the route is closed.
+    pub(super) fn own_document(&self, key: &RuleKey, written: &RouteDocument) -> Result<RouteDocument, String> {
+        let mut own = written.clone();
         if !own.settings().policies.is_empty() {
+            let covering = self.of_host(key);
             own.settings_mut().policies.retain(|name| covering.iter().all(|(it, _)| *it != name));
         }
-        self.merge(&own, &[]).unwrap_or(own).access()
+        self.merge(&own, &[])
+    }
+
+    /// What a route restricts for a request that every `except` of its policies has.
+    pub(super) fn weakest_access(&self, key: &RuleKey, written: &RouteDocument) -> Access {
+        let lifted = self.exceptions_for(key, &written.settings().policies);
+        self.merged(key, written, &lifted).as_ref().unwrap_or(written).access()
     }
 
     fn merge(&self, own: &RouteDocument, covering: &[Covering<'_>]) -> Result<RouteDocument, String> {
@@ -154,9 +169,7 @@ impl RouteTable {
         self.merge_streams_again(|rules| rules.uses(name) || !hosts.is_empty());
         let is_covered = |rules: &Rules| hosts.iter().any(|hosts| hosts.has(&rules.origin().host));
         let users: Vec<_> = self.all_rules().filter(|rules| rules.uses(name) || is_covered(rules)).cloned().collect();
-        for rules in users {
-            self.replace(rules.origin(), Some(rules.merged_again(&self.policies)));
-        }
+        users.iter().for_each(|rules| self.rebuild(rules));
     }
 
     /// Keeps policies with `hosts` from one host, such as that of a built-in route. Call it before the host has rules.

@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
 
-use super::Entry;
-use super::admitted_by::allows_cdn_cache;
+use super::admitted_by::StrangerRule;
+use super::entry::Neighbours;
 use super::exceptions::Lifted;
 use super::index::Index;
 use super::policies::NamedPolicies;
+use super::{Entry, inheritance};
 use crate::route::key::RuleKey;
 use crate::route::origin::Origin;
 use crate::route::origin_settings::OriginSettings;
@@ -65,26 +66,35 @@ struct Draft<'a> {
 }
 
 impl Rules {
-    /// The rules after each key has been set to its route or removed; `None` if none is left.
-    pub(super) fn changed(before: Option<&Rules>, mut changes: Changes, policies: &NamedPolicies) -> Option<Rules> {
+    /// The rules after each key has been set to its route or removed; `None` if none is left. `https` is as in
+    /// [`inheritance::of_rules`].
+    pub(super) fn changed(
+        before: Option<&Rules>,
+        mut changes: Changes,
+        https: &[Arc<Rules>],
+        policies: &NamedPolicies,
+    ) -> Option<Rules> {
         let mut drafts: Vec<_> =
             before.into_iter().flat_map(Rules::drafts).filter(|draft| !changes.contains_key(draft.key)).collect();
         drafts.extend(changes.iter_mut().filter_map(|(key, route)| {
             Some(Draft { key, route: Cow::Owned(route.take()?), previous: before.and_then(|rules| rules.get(key)) })
         }));
         drafts.sort_by_key(|draft| draft.key);
-        (!drafts.is_empty()).then(|| Rules::build(drafts, policies))
+        (!drafts.is_empty()).then(|| Rules::build(drafts, https, policies))
     }
 
-    /// The same rules after a change of the named policies.
-    pub(super) fn merged_again(&self, policies: &NamedPolicies) -> Rules {
-        Rules::build(self.drafts().collect(), policies)
+    /// The same rules after a change of the named policies, or of the host's HTTPS origins.
+    pub(super) fn merged_again(&self, https: &[Arc<Rules>], policies: &NamedPolicies) -> Rules {
+        Rules::build(self.drafts().collect(), https, policies)
     }
 
     /// The same rules, with the entries of `previous` for those that it serves in the same way.
     pub(super) fn renewed(&self, previous: &Rules) -> Rules {
         let is_same = |a: &Entry, b: &Entry| {
-            a.route == b.route && a.foreign_identity == b.foreign_identity && a.derived_routes() == b.derived_routes()
+            a.route == b.route
+                && a.neighbours == b.neighbours
+                && a.foreign_identity == b.foreign_identity
+                && a.derived_routes() == b.derived_routes()
         };
         let renew = |rule: &Rule| match previous.get(rule.key()) {
             Some(old) if is_same(&old.entry, &rule.entry) => Rule { entry: old.entry.clone(), ..rule.clone() },
@@ -104,7 +114,7 @@ impl Rules {
             if names != rule.entry.foreign_identity {
                 let mut entry = Entry::new(rule.key(), rule.entry.route.clone(), Some(&rule.entry));
                 entry.foreign_identity = names;
-                entry.allows_cdn_cache = rule.entry.allows_cdn_cache;
+                entry.neighbours = rule.entry.neighbours.clone();
                 let entry = entry.with_derived(rule.entry.derived_routes());
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
@@ -120,7 +130,7 @@ impl Rules {
         })
     }
 
-    fn build(drafts: Vec<Draft<'_>>, policies: &NamedPolicies) -> Rules {
+    fn build(drafts: Vec<Draft<'_>>, https: &[Arc<Rules>], policies: &NamedPolicies) -> Rules {
         let own: Vec<_> = drafts.iter().map(|draft| draft.route.origin_settings()).collect();
         let origin = OriginSettings::of_rules(drafts.iter().map(|draft| draft.key).zip(&own));
         let root = drafts.first().filter(|draft| draft.key.is_root());
@@ -129,11 +139,13 @@ impl Rules {
         for draft in &drafts {
             named.entry(&draft.key.path).or_default().extend_from_slice(&draft.route.settings().policies);
         }
-        let finish = |(draft, own): (Draft<'_>, _)| {
+
+        let neighbours = neighbours(&drafts, https, policies);
+        let finish = |((draft, own), neighbours): ((Draft<'_>, _), _)| {
             let named = &named[&draft.key.path];
-            draft.finish(own, &origin, closed.clone(), (policies, named))
+            draft.finish(own, &origin, closed.clone(), neighbours, (policies, named))
         };
-        Rules::of(drafts.into_iter().zip(&own).map(finish).collect())
+        Rules::of(drafts.into_iter().zip(&own).zip(neighbours).map(finish).collect())
     }
 
     fn of(mut list: Vec<Rule>) -> Rules {
@@ -153,7 +165,7 @@ impl Rules {
     pub(crate) fn only(&self) -> Option<&Arc<Entry>> {
         let [rule] = &self.list[..] else { return None };
         let takes_all = rule.key().is_root() && rule.settings().matching.is_none() && rule.settings().weight.is_none();
-        (takes_all && rule.entry.derived.is_empty()).then_some(&rule.entry)
+        (takes_all && rule.entry.derived.is_empty() && !rule.entry.redirects_to_https()).then_some(&rule.entry)
     }
 
     #[inline]
@@ -185,6 +197,19 @@ impl Rules {
     }
 }
 
+/// One for each of `drafts`.
+fn neighbours(drafts: &[Draft<'_>], https: &[Arc<Rules>], policies: &NamedPolicies) -> Vec<Option<Arc<Neighbours>>> {
+    let rules: Vec<(&RuleKey, &RouteDocument)> = drafts.iter().map(|draft| (draft.key, &*draft.route)).collect();
+    let mut inheritances = inheritance::of_rules(&rules, https, policies).into_iter();
+
+    let all = StrangerRule::before_each(&rules).into_iter().map(|stranger_rules| {
+        let inheritance = inheritances.next().flatten();
+        (inheritance.is_some() || !stranger_rules.is_empty())
+            .then(|| Arc::new(Neighbours { inheritance, stranger_rules }))
+    });
+    all.collect()
+}
+
 impl Draft<'_> {
     /// `own` are the settings of the origin that this rule has, and `origin` those that it is served with. `closed` is the
     /// reason for which the whole origin is closed.
@@ -193,17 +218,21 @@ impl Draft<'_> {
         own: &OriginSettings,
         origin: &OriginSettings,
         closed: Option<String>,
+        neighbours: Option<Arc<Neighbours>>,
         (policies, named): (&NamedPolicies, &[PolicyName]),
     ) -> Rule {
         let conflict = own.conflict_with(origin).map(|field| {
             format!("its {} differs from that of another rule of the origin: use the same for all", field.path())
         });
-        let closed = self.route.settings().closed.clone().or(closed).or(conflict);
+        let inheritance = neighbours.as_ref().and_then(|neighbours| neighbours.inheritance.as_ref());
+        let inherited = inheritance.and_then(|inheritance| inheritance.applied_to(&self.route));
+        let route = inherited.as_ref().unwrap_or(&self.route);
+        let closed = route.settings().closed.clone().or(closed).or(conflict);
 
         let version = |lifted: &Lifted| {
             let changed = match closed.clone() {
                 Some(reason) => Some(self.route.to_closed_document(reason)),
-                None => policies.merged(self.key, &self.route, lifted),
+                None => policies.merged(self.key, route, lifted).or_else(|| inherited.clone()),
             };
             let mismatch = changed.as_ref().unwrap_or(&self.route).check(self.key).err();
             mismatch.map(|mismatch| self.route.to_closed_document(mismatch.to_string())).or(changed)
@@ -224,7 +253,6 @@ impl Draft<'_> {
             changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
         }
 
-        let allows_cdn_cache = allows_cdn_cache(&self.route);
         let (served, written) = match changed {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
@@ -232,16 +260,12 @@ impl Draft<'_> {
         let derived = (lifted, derived);
         let is_same = |entry: &Entry| std::ptr::eq(&entry.route, &*served) || entry.route == *served;
         let entry = match self.previous.map(|rule| &rule.entry) {
-            Some(entry)
-                if is_same(entry)
-                    && entry.allows_cdn_cache == allows_cdn_cache
-                    && entry.derived_routes() == derived =>
-            {
+            Some(entry) if is_same(entry) && entry.neighbours == neighbours && entry.derived_routes() == derived => {
                 entry.clone()
             }
             previous => {
                 let mut entry = Entry::new(self.key, served.into_owned(), previous);
-                entry.allows_cdn_cache = allows_cdn_cache;
+                entry.neighbours = neighbours;
                 Arc::new(entry.with_derived(derived))
             }
         };

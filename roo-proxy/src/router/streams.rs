@@ -73,7 +73,7 @@ impl RouteTable {
     pub(super) fn change_stream(&mut self, key: &RuleKey, route: Option<RouteDocument>) {
         let before = self.streams.get(key).cloned();
         self.len = self.len + usize::from(route.is_some()) - usize::from(before.is_some());
-        let after = Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &self.policies);
+        let after = Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &[], &self.policies);
         self.streams.replace(key, after);
     }
 
@@ -81,7 +81,7 @@ impl RouteTable {
         let users: Vec<_> = self.streams.rules().filter(|rules| is_affected(rules)).cloned().collect();
         for rules in users {
             let Some(key) = &rules.first().key else { continue };
-            self.streams.replace(key, Some(rules.merged_again(&self.policies)));
+            self.streams.replace(key, Some(rules.merged_again(&[], &self.policies)));
         }
     }
 

@@ -18,6 +18,8 @@ use crate::route::destination::Destination;
 pub(super) struct UpstreamGuard {
     /// The place of the other rule's choice.
     pub(super) restricted: usize,
+    /// Whether the own destination is a standby.
+    pub(super) is_for_standby: bool,
     /// The other rule's prefix as its upstream sees it: folded, without a final slash.
     area: String,
     /// The path of the own destination.
@@ -74,10 +76,14 @@ fn between(own: &Member, other: &Member, restricted: usize) -> Vec<UpstreamGuard
             let area = area(other, destination);
             let is_aligned = area == joined(&mine.path, other.prefix().as_str());
             let is_needed = !is_aligned || own.route.settings().changes_path();
-            if is_needed && !guards.iter().any(|guard| guard.area == area && guard.base == mine.path) {
+            let is_for_standby = own.route.is_standby(mine);
+            let is_same = |guard: &UpstreamGuard| {
+                guard.area == area && guard.base == mine.path && guard.is_for_standby == is_for_standby
+            };
+            if is_needed && !guards.iter().any(is_same) {
                 let (base, own_area) = (mine.path.clone(), self::area(own, mine));
                 let own_query = TargetScan::new(&rewritten_prefix(own)).query.to_owned();
-                guards.push(UpstreamGuard { restricted, area, base, own_area, own_query, is_aligned });
+                guards.push(UpstreamGuard { restricted, is_for_standby, area, base, own_area, own_query, is_aligned });
             }
         }
     }

@@ -112,8 +112,10 @@ fn login(except: &[&str]) -> Value {
 }
 
 fn findings(policy: &Value, routes: &[(&str, Value)]) -> Vec<String> {
-    let all = table(&[("all", policy.clone())], routes).findings(None);
-    all.iter().map(|finding| format!("{}: {}", finding.problem, finding.fix)).collect()
+    let table = table(&[("all", policy.clone())], routes);
+    let inherited = routes.iter().filter_map(|(rule, _)| table.inheritance(&rule.parse().unwrap()));
+    let findings = table.findings(None).into_iter().map(|finding| format!("{}: {}", finding.problem, finding.fix));
+    findings.chain(inherited.map(ToString::to_string)).collect()
 }
 
 #[track_caller]
@@ -243,7 +245,7 @@ async fn an_exception_holds_for_a_rule_that_names_the_policy() {
 }
 
 #[tokio::test]
-async fn a_policy_for_all_hosts_hides_no_warning_and_opens_no_wildcard() {
+async fn a_policy_for_all_hosts_ends_no_inheritance_and_opens_no_wildcard() {
     let bench = start();
     let with = |mut fields: Value| {
         fields["to"] = "http://a".into();
@@ -258,11 +260,12 @@ async fn a_policy_for_all_hosts_hides_no_warning_and_opens_no_wildcard() {
         (&json!({"hosts": "*", "allow_clients": ["10.0.0.0/8", LAN]}), &office),
     ] {
         let admin = ("a.test:http/admin", with(own.clone()));
-        for (fields, expected) in [(json!({}), Some("takes requests from the protected")), (own.clone(), None)] {
+        for (fields, expected) in [(json!({}), Some("keeps the protection of a.test:http/admin/")), (own.clone(), None)]
+        {
             assert_reported(policy, &[admin.clone(), ("a.test:http/admin/reports", with(fields))], expected);
         }
         let twins = [("a.test:https", with(own.clone())), ("a.test:http", with(json!({})))];
-        assert_reported(policy, &twins, Some("over HTTP"));
+        assert_reported(policy, &twins, Some("redirects to HTTPS"));
 
         let routes = [("*.w.test:http", json!({"respond": "a"})), ("admin.w.test:8000:http", with(own.clone()))];
         bench.control.set_routes(table(&[("all", policy.clone())], &routes));
@@ -273,8 +276,8 @@ async fn a_policy_for_all_hosts_hides_no_warning_and_opens_no_wildcard() {
         assert_eq!(status(&ask(&bench, LAN, "admin.w.test/").await), 200, "{policy}");
     }
     for (fields, expected) in [
-        (json!({"deny_clients": "198.51.100.0/24"}), Some("is open")),
-        (office, Some("lacks auth.basic")),
+        (json!({"deny_clients": "198.51.100.0/24"}), Some("(auth)")),
+        (office, Some("(auth)")),
         (json!({"auth": {"forward": "http://auth"}}), None),
         (json!({"auth": "none"}), None),
     ] {

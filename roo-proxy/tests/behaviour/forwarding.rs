@@ -62,6 +62,22 @@ async fn a_trusted_proxys_fields_are_kept() {
 }
 
 #[tokio::test]
+async fn a_trusted_proxys_real_ip_counts_only_without_forwarded_for() {
+    let bench = Bench::with(Config { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..Config::default() });
+    let upstream = Upstream::echo("a").await;
+    bench.routes(&[("shop.test:http", upstream.url())]);
+    for (forwarded_for, expected) in [(Some("10.0.0.1, 192.0.2.1"), "192.0.2.1"), (None, "192.168.1.7")] {
+        let mut request = request1("GET", "shop.test", "/");
+        request.headers_mut().insert("x-real-ip", "192.168.1.7".parse().unwrap());
+        if let Some(addresses) = forwarded_for {
+            request.headers_mut().insert("x-forwarded-for", addresses.parse().unwrap());
+        }
+        let response = bench.http1().await.send_request(request).await.unwrap();
+        assert_eq!(json(response).await["headers"]["x-real-ip"], expected);
+    }
+}
+
+#[tokio::test]
 async fn the_hop_is_stripped_both_ways() {
     let bench = Bench::start();
     let answer = "HTTP/1.1 200 OK\r\nConnection: close, X-Private\r\nX-Private: 1\r\nKeep-Alive: timeout=5\r\n\

@@ -202,7 +202,7 @@ async fn a_deny_list_hides_no_warning_and_a_write_reports_a_route_that_admits_no
     let roo = Cli::new(&context, &node.api);
     roo.run("policy add block --hosts * --deny-client 192.0.2.0/24", 0).await?;
     roo.run(&format!("route add a.test:http/admin 127.0.0.1:9 --basic-auth {ANN}"), 0).await?;
-    contains(&roo.run("route add a.test:http/admin/reports 127.0.0.1:9", 0).await?, &["is open, but takes requests"])?;
+    contains(&roo.run("route add a.test:http/admin/reports 127.0.0.1:9", 0).await?, &["keeps the protection of"])?;
     roo.run(&format!("route add db.test:{}:tcp 127.0.0.1:9", node.https.port()), 0).await?;
     contains(&roo.run("status", 0).await?, &["is open, but leads to the same service"])?;
 

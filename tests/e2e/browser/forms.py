@@ -127,8 +127,8 @@ def an_edit_shows_errors_in_place_and_keeps_the_password(page):
     assert visit("wiki.test", "ann:correct horse")[0] == 200
 
 
-def an_open_path_below_a_password_is_added_only_after_a_warning(page):
-    dialog, warning = page.get_by_role("dialog"), "is open, but takes requests from the protected"
+def a_path_below_a_password_keeps_it_and_says_so(page):
+    dialog, warning = page.get_by_role("dialog"), "keeps the protection of wiki.test:http"
     go(page, "/routes")
     button(page, "Add route").first.click()
     field(page, "Host and path").fill("wiki.test:http")
@@ -142,8 +142,9 @@ def an_open_path_below_a_password_is_added_only_after_a_warning(page):
     press(page, "Add route")
     expect(dialog.locator(".review")).to_contain_text(warning)
     finish(page, "Add anyway")
-    until("the path is open", lambda: send(NODE.http, "GET", "/api/", None, {"Host": "wiki.test"})[0] == 200)
-    # Each later protected route to the same upstream would warn of this open route.
+    go(page, "/routes/wiki.test:http%2Fapi%2F")
+    expect(page.locator("dl.facts > div", has_text="Protection from")).to_contain_text("wiki.test:http: auth")
+    assert send(NODE.http, "GET", "/api/", None, {"Host": "wiki.test"})[0] == 401
     NODE.call("DELETE", "/roo/v1/kv/com.roo.host:wiki.test:http/api/")
 
 
@@ -377,7 +378,7 @@ def a_token_is_shown_once_limits_the_pages_and_is_revoked(page):
 run(
     a_route_gets_a_password,
     an_edit_shows_errors_in_place_and_keeps_the_password,
-    an_open_path_below_a_password_is_added_only_after_a_warning,
+    a_path_below_a_password_keeps_it_and_says_so,
     every_row_of_the_field_table_has_a_control,
     an_allow_list_cannot_be_left_empty_and_widening_it_asks,
     a_route_gets_single_sign_on_and_keeps_its_secret,

@@ -171,6 +171,41 @@ async fn below_the_feature_level_a_protected_path_is_refused_and_not_served() ->
 }
 
 #[tokio::test]
+async fn roos_labels_inherit_from_level_9_on_and_traefiks_never() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        backends([11, 12, 13]).await?;
+        let traefik = [
+            ("traefik.enable", "true"),
+            ("traefik.http.services.blog.loadbalancer.server.port", &super::daemon::PORT.to_string()),
+            ("traefik.http.middlewares.login.basicauth.users", ALICE),
+            ("traefik.http.routers.blog.rule", "Host(`blog.test`)"),
+            ("traefik.http.routers.blog.middlewares", "login"),
+            ("traefik.http.routers.feed.rule", "Host(`blog.test`) && PathPrefix(`/feed`)"),
+        ];
+        let containers = vec![
+            labelled(container("web", "shop.test", 11), &[("roo.auth.basic", ALICE)]),
+            labelled(container("api", "shop.test", 12), &[("roo.path", "/api")]),
+            labelled(container("blog", "other.test", 13), &traefik),
+        ];
+        let daemon = Daemon::start(&context, "manager", State { containers, ..State::default() })?;
+
+        for (level, api) in [("8", "12"), ("9", "401")] {
+            let start = Start::new(&context, "node").args(daemon.args());
+            let mut node = start
+                .args(["--labels-from", "traefik", "--traefik-entrypoints", "web=http", "--feature-level", level])
+                .spawn()
+                .await?;
+            answers(&node, "shop.test", &[("/", false, "401"), ("/api", false, api), ("/api", true, "12")]).await?;
+            answers(&node, "blog.test", &[("/", false, "401"), ("/feed", false, "13")]).await?;
+            node.stop().await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn check_validates_rules_as_a_node_does() -> Result<()> {
     let context = Context::new();
     let file = context.path("shop.yml");
@@ -193,7 +228,6 @@ async fn check_validates_rules_as_a_node_does() -> Result<()> {
         &["https://shop.test/wrong/", "(closed)"],
         &["error: service mangled: roo.auth.basic", "$$"],
         &["error: service wrong: roo.clients.allow", "10.0.0.0/33"],
-        &["warning: service open:", "roo.auth=none"],
     ] {
         ensure!(has_line(words), "{words:?} in {text}");
     }

@@ -32,8 +32,7 @@ async fn problems_of_routes_come_and_go_and_follow_a_tokens_scope() -> Result<()
         ("dead.test:http".to_owned(), format!("http://{}", free_address()?)),
         ("empty.test:http".to_owned(), "http://nobody.service.roo".to_owned()),
         ("closed.test:http".to_owned(), json!({ "to": [url], "policies": ["missing"] }).to_string()),
-        ("fine.test:http/admin/".to_owned(), json!({ "to": [url], "allow_clients": ["10.0.0.0/8"] }).to_string()),
-        ("fine.test:http/admin/open/".to_owned(), url.clone()),
+        ("fine.test:http/half/".to_owned(), json!({ "to": [url], "weight": 50 }).to_string()),
         ("paused.test:http".to_owned(), url.clone()),
         (format!("port.test:{}:http", taken.port()), url.clone()),
     ] {
@@ -49,7 +48,7 @@ async fn problems_of_routes_come_and_go_and_follow_a_tokens_scope() -> Result<()
         "error route closed.test:http",
         &on_port,
         "warning pause paused.test",
-        "warning route fine.test:http/admin/open/",
+        "warning route fine.test:http/half/",
     ];
     until("all problems are listed", async || {
         visit(node, "dead.test", "/").await?;

@@ -66,7 +66,7 @@ async fn a_resumed_route_is_not_failing_because_of_its_pause() -> Result<()> {
 }
 
 #[tokio::test]
-async fn only_an_import_has_no_warning_about_an_open_rule_below_a_protected_one() -> Result<()> {
+async fn an_import_keeps_an_open_rule_below_a_protected_one_open() -> Result<()> {
     let context = Context::new();
     let (node, file) = (start(Start::new(&context, "node")).await?, context.path("nginx.conf"));
     let site = "server { listen 80; server_name a.test; root /srv/www;
@@ -74,17 +74,14 @@ async fn only_an_import_has_no_warning_about_an_open_rule_below_a_protected_one(
         location ~ \\.php$ {
             fastcgi_param SCRIPT_FILENAME $document_root$fastcgi_script_name; fastcgi_pass 127.0.0.1:9; } }";
     std::fs::write(&file, site)?;
-    let (file, warning) = (file.to_string_lossy(), "takes requests from the protected");
+    let (file, warning) = (file.to_string_lossy(), "keeps the protection");
     for args in [&["check", &file][..], &["apply", "--from", "nginx", &file]] {
         let output = cli::roo(Some(&node), args).await?;
         ensure!(output.status.success() && !cli::text(&output).contains(warning), "{}", cli::text(&output));
     }
-    until("the status has the warning", async || {
-        let status = cli::ok(&node, &["status"]).await?;
-        ensure!(status.contains(warning), "{status}");
-        Ok(())
-    })
-    .await
+    let listed = cli::ok(&node, &["route", "ls"]).await?;
+    ensure!(listed.contains("a.test:http/;01") && !listed.contains("from:"), "{listed}");
+    Ok(())
 }
 
 #[tokio::test]

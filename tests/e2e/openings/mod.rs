@@ -2,6 +2,7 @@
 
 mod caches;
 mod copies;
+mod inheritance;
 mod real_caches;
 mod writes;
 

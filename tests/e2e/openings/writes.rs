@@ -54,6 +54,8 @@ async fn an_open_route_to_a_protected_destination() -> Result<()> {
         ("api.test:http/api/", json!({ "to": OTHER }), ""),
         ("private.test:http", with_password("http://127.0.0.1:5000/private"), ""),
         ("public.test:http", json!({ "to": "http://127.0.0.1:5000/public" }), ""),
+        ("one.test:http", json!({ "to": "http://one", "standby": "http://sorry", "allow_clients": [LAN] }), ""),
+        ("two.test:http", json!({ "to": "http://two", "standby": "http://sorry" }), ""),
     ] {
         write(&node, rule, route, expected).await?;
     }

@@ -45,27 +45,3 @@ async fn links_out_of_the_roots_are_named() -> Result<()> {
 
 /// Without the check that looks names up.
 const DOCTOR: &str = "/roo/v1/doctor?skip=dns";
-
-#[tokio::test]
-async fn a_prefix_that_is_removed_before_a_hidden_path_gets_a_warning() -> Result<()> {
-    let context = Context::new();
-    let node = start(Start::new(&context, "node")).await?;
-    let roo = Cli::new(&context, &node.api);
-    let routes = "routes:
-  a.test:http: {to: 'http://127.0.0.1:1', rewrite: {from: '^/fr(/.*)', to: '$1'}}
-  a.test:http/en: {to: 'http://127.0.0.1:1', strip_prefix: true}
-  a.test:http/de: {to: 'http://127.0.0.1:1', rewrite: {from: '^/de(/.*)', to: '$1'}}
-  a.test:http/api: {to: 'http://127.0.0.1:2', strip_prefix: true}
-  a.test:http/;v2: {to: 'http://127.0.0.1:3', match: {regex: '^/v2/'}, rewrite: {from: '^/v2/', to: '/'}}
-";
-    roo.write("routes.yml", routes)?;
-    roo.run("apply routes.yml", 0).await?;
-    let hide = async |path: &str| roo.run(&format!("route add a.test:http{path} --respond-status 404"), 0).await;
-    let printed = hide("/metrics").await?;
-    contains(&printed, &["'a.test:http/en/metrics'", "'a.test:http/de/metrics'", "'a.test:http/fr/metrics'"])?;
-    ensure!(!printed.contains("/api/metrics") && !printed.contains("/v2/metrics"), "{printed}");
-    let printed = hide("/en/metrics").await?;
-    ensure!(!printed.contains("at /en/") && !printed.contains("hides /en/"), "{printed}");
-    contains(&printed, &["'a.test:http/de/metrics'", "'a.test:http/fr/metrics'"])?;
-    Ok(())
-}

@@ -12,10 +12,9 @@ async fn rules_are_written_scoped_listed_and_explained() -> Result<()> {
     roo(&node, &format!("route add a.test:http {site_url} --basic-auth {ANN}"), 0).await?;
     let added = roo(&node, &format!("route add http://A.test/api {api_url}"), 0).await?;
     contains(&added, &["added route a.test:http/api/", "warning: route a.test:http/api/"])?;
-    contains(&roo(&node, "status", 0).await?, &["warning:", "a.test:http/api/"])?;
     contains(
         &roo(&node, "route explain http://a.test/api/x", 0).await?,
-        &["warning", "com.roo.host:a.test:http/api/"],
+        &["keeps the protection", "com.roo.host:a.test:http/api/"],
     )?;
     let declared = roo(&node, &format!("route add a.test:http/api {api_url} --no-auth"), 0).await?;
     ensure!(!declared.contains("warning"), "{declared}");

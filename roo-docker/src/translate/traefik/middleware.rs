@@ -46,14 +46,14 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
                         other.name()
                     ),
                 ),
-                None => pending.extend(one(all, label, &name, options, effects).into_iter().rev()),
+                None => pending.extend(one(all, &name, options, effects).into_iter().rev()),
             },
         }
     }
 }
 
-/// Applies one of the middlewares that `list_label` lists. Returns the members if it is a chain.
-fn one<'a>(all: &All<'a>, list_label: &str, name: &str, declared: &Options<'a>, effects: &mut Effects) -> Vec<&'a str> {
+/// Applies one middleware. Returns the members if it is a chain.
+fn one<'a>(all: &All<'a>, name: &str, declared: &Options<'a>, effects: &mut Effects) -> Vec<&'a str> {
     if effects.charge_budget(declared).is_none() {
         return Vec::new();
     }
@@ -76,10 +76,7 @@ fn one<'a>(all: &All<'a>, list_label: &str, name: &str, declared: &Options<'a>, 
         }
         "headers" => headers::apply(&mut options, effects),
         "redirectscheme" => redirect_scheme(&mut options, effects),
-        "redirectregex" => {
-            warn_of_redirect_after_login(list_label, name, effects);
-            redirect_regex(&mut options, effects)
-        }
+        "redirectregex" => redirect_regex(&mut options, effects),
         "stripprefix" | "stripprefixregex" | "addprefix" | "replacepath" | "replacepathregex" => {
             path_step(kind, &mut options).map(|step| effects.steps.push(step)).is_some()
         }
@@ -204,18 +201,6 @@ fn redirect_scheme(options: &mut Options<'_>, effects: &mut Effects) -> bool {
     let port = port.map(|port| format!(":{port}")).unwrap_or_default();
     effects.redirect_scheme(scheme != "http", &format!("{scheme}://{{host}}{port}{{path}}"), status);
     true
-}
-
-/// Traefik sends a redirect that follows a login only to visitors who have logged in, but Roo redirects first. The router
-/// stays open: the login still protects the application, and only the user knows whether a target is secret.
-fn warn_of_redirect_after_login(list_label: &str, name: &str, effects: &mut Effects) {
-    if ["auth.basic", "auth.forward"].iter().any(|name| effects.fields.contains_key(*name)) {
-        let message = format!(
-            "has the redirect '{name}' after a login, but Roo redirects before the login, so anybody can see the target. \
-             If the target may be public, list the redirect first. Otherwise remove it, and let the application redirect"
-        );
-        effects.warn(list_label, &message);
-    }
 }
 
 fn redirect_regex(options: &mut Options<'_>, effects: &mut Effects) -> bool {

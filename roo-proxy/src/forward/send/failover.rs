@@ -7,6 +7,8 @@ use tokio::time::Instant;
 use super::{Missed, SendError, Sending, attended};
 use crate::forward::{Downstream, report, standby};
 use crate::message::failure::Failure;
+use crate::router::conditions::MatchInput;
+use crate::router::index::AMBIGUOUS_PATH;
 use crate::upstream::instance::{Cause, Chosen, Instance};
 
 /// What a failed attempt means for a route with a standby.
@@ -30,11 +32,23 @@ impl Sending<'_> {
         let deadline = self.connect_by(Instant::now());
         let side = attended(client, standby::choose(self.worker, self.route, deadline)).await?;
         let has_moved = !std::ptr::eq(side, self.entry);
+        if has_moved && side.is_standby() && self.is_standby_guarded() {
+            return Err(SendError::Failed(Failure::Policy(&AMBIGUOUS_PATH)));
+        }
         if has_moved {
             self.entry = side;
             self.restart_connect_timeout();
         }
         Ok(has_moved)
+    }
+
+    /// If `/admin` is protected and `/api` strips its prefix for the same standby, `/api/admin` must not reach that standby.
+    fn is_standby_guarded(&self) -> bool {
+        let routes = self.worker.shared.routes.load();
+        let Some(rules) = self.route.key.as_ref().and_then(|key| routes.rules_of(&key.origin)) else { return false };
+
+        let client = || Some(self.outgoing.behind.unwrap_or_else(|| self.outgoing.peer.ends.source.ip()));
+        rules.index().guards_standby(self.route, &MatchInput::new(self.outgoing.request, &client))
     }
 
     /// Whether the other side has begun to serve while the request was queued.

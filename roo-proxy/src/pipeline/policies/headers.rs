@@ -103,7 +103,9 @@ impl Policy for EditHeaders {
             templates
                 .apply(templates.values(context).unwrap_or_else(|| templates.fixed_values()), &mut response.headers);
         }
-        for (name, value) in &self.response_defaults {
+        // An upstream's 304 may omit a header that its page had. A default would replace that header in the browser's cache.
+        let is_revalidation = response.status == 304 && response.instance.is_some();
+        for (name, value) in self.response_defaults.iter().filter(|_| !is_revalidation) {
             if response.instance.is_none() || response.header(name).next().is_none() {
                 response.headers.set(name.clone(), value.clone());
             }

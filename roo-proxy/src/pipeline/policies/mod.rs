@@ -18,6 +18,7 @@ mod header_values;
 mod headers;
 mod in_flight;
 mod in_flight_per_client;
+mod inherited;
 mod location;
 mod maintenance;
 mod node_wide;
@@ -49,6 +50,7 @@ type Compile = fn(&Entry) -> Option<Box<dyn Policy>>;
 
 /// The policies in the order in which both phases run them. [`of`] adds those of the node, and the cache.
 const POLICIES: &[Compile] = &[
+    inherited::compile,
     closed::compile,
     auth::oidc::logout::compile,
     clients::compile,
@@ -69,6 +71,7 @@ const POLICIES: &[Compile] = &[
     auth::jwt::compile,
     auth::oidc::compile,
     auth::forward::compile,
+    redirect::compile_after_login,
     rate_limit::compile_by_user,
     in_flight::compile,
     location::compile,

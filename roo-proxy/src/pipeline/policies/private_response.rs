@@ -9,6 +9,7 @@ use http::{HeaderName, HeaderValue};
 
 use super::Policy;
 use crate::codec::Field;
+use crate::fields::keys;
 use crate::message::cache_control::{is_named, split_outside_quotes};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
@@ -24,7 +25,7 @@ static PRIVATE: Field<'static> = Field::constant(b"cache-control", b"private", b
 struct PrivateResponse(AdmittedBy);
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let admitted_by = AdmittedBy::of(entry).filter(|_| !entry.allows_cdn_cache)?;
+    let admitted_by = AdmittedBy::of(entry).filter(|_| !entry.route.get(keys::CDN_CACHE))?;
     Some(Box::new(PrivateResponse(admitted_by)))
 }
 
@@ -54,14 +55,19 @@ impl PrivateResponse {
 
 /// `public, max-age=60, s-maxage=600` becomes `private, max-age=60`. `private="NAME"` would cover only that header.
 fn make_private(response: &mut ResponseHead<'_>) {
+    // A browser replaces its stored `Cache-Control` with that of a 304 (RFC 9111, 3.2). The stored one is private already.
+    let keeps_stored = response.status == 304 && response.header(&CACHE_CONTROL).next().is_none();
+
     // Most responses of an API have nothing to rewrite.
     let has_original = response.original.iter().any(|field| may_concern_caches(field.name));
-    if !has_original && !response.headers.names().any(|name| may_concern_caches(name.as_ref())) {
+    if !keeps_stored && !has_original && !response.headers.names().any(|name| may_concern_caches(name.as_ref())) {
         return response.headers.append_last(&PRIVATE);
     }
 
     let is_kept = |directive: &[u8]| !["public", "private", "s-maxage"].iter().any(|name| is_named(directive, name));
-    rewrite(response, CACHE_CONTROL, "private", is_kept);
+    if !keeps_stored {
+        rewrite(response, CACHE_CONTROL, "private", is_kept);
+    }
 
     let original = response.original.iter().map(|field| field.name);
     let added = response.headers.added().map(|(name, _)| name.as_str().as_bytes());

@@ -21,6 +21,7 @@ keys! {
     TUNNEL_TIMEOUT: Duration = "tunnel_timeout";
     IDLE_TIMEOUT: Duration = "idle_timeout";
     CDN_CACHE: bool = "cdn_cache";
+    NO_INHERIT: bool = "no_inherit";
 
     CLIENT_CRL: Option<String> = "client_tls.crl";
     CERTIFICATE_ISSUER: Option<String> = "certificate_issuer";

@@ -107,6 +107,8 @@ fn forwarding() -> Vec<Field> {
         // No named policy can have it: a policy that makes all sites cacheable must not publish the protected ones.
         row("cdn_cache", Flag, "let [caches in front of Roo](headers.md#caches-in-front-of-roo) keep responses that needed a login or a listed address")
             .since_level(8),
+        row("no_inherit", Flag, "do not keep the login and the client lists of the [routes whose requests it takes](../how-to/path-routing.md#protected-paths)")
+            .since_level(9),
         // No named policy can have it either: any token could name that policy, and read the files through its own upstream.
         row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
             .entry("prefix").value("PREFIX=DIR").admin_only().since_level(8)
@@ -317,8 +319,8 @@ fn authentication() -> Vec<Field> {
             .with_flag("jwt-key-file").value("FILE").secret().restricting().example(include_str!("example-key.pem")),
         row("auth.jwt.issuer", Text, "required `iss`")
             .if_unset("any").with_flag("jwt-issuer").value("ISSUER").restricting().example("https://id.example"),
-        row("auth.jwt.audience", Words, "`aud` must have one of these")
-            .if_unset("any").with_flag("jwt-audience").value("AUDIENCE").restricting().example(r#"["shop"]"#).with_spaces(),
+        row("auth.jwt.audience", Words, "`aud` must have one of these; `*` accepts every audience")
+            .if_unset("only tokens without `aud`").with_flag("jwt-audience").value("AUDIENCE").restricting().example(r#"["shop"]"#).with_spaces(),
         row("auth.jwt.algorithms", Words, "accepted algorithms, such as `RS256`")
             .required().with_flag("jwt-algorithm").restricting().example(r#"["ES256"]"#),
         row("auth.jwt.claims_to_headers", Map, "claims, each with the request header that gets its value")

@@ -18,7 +18,7 @@ pub struct Jwt {
     pub keys: JwtKeys,
     /// The required `iss`.
     pub issuer: Option<String>,
-    /// `aud` must have one of these, unless the list is empty.
+    /// `aud` must have one of these, unless one is `*`. With an empty list, the token must have no `aud`.
     pub audience: Vec<String>,
     /// The accepted algorithms, such as `RS256`.
     pub algorithms: Vec<String>,
@@ -36,6 +36,10 @@ pub enum JwtKeys {
 }
 
 impl Jwt {
+    pub(crate) fn accepts_any_audience(&self) -> bool {
+        self.audience.iter().any(|audience| audience == "*")
+    }
+
     pub(super) fn has_secrets(&self) -> bool {
         matches!(self.keys, JwtKeys::Key(_))
     }

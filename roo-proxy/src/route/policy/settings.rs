@@ -85,6 +85,10 @@ impl Settings {
 
     /// The feature level of these settings. Some values are newer than their fields.
     pub(in crate::route) fn feature_level(&self) -> u8 {
+        // Earlier releases take `*` for the name of an audience, and refuse every token.
+        if self.auth.iter().flat_map(|auth| &auth.jwt).any(|jwt| jwt.accepts_any_audience()) {
+            return 9;
+        }
         if self.headers.as_ref().is_some_and(|edits| edits.request.inserts_method() || edits.response.inserts_method())
         {
             return 6;

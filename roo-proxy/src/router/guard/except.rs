@@ -1,7 +1,7 @@
 //! The limits of a policy's `except`. In the examples the policy has a login, and the request is for `a.test`. The
 //! [parent module](super) explains their terms.
 
-use super::{AliasKind, GuardCheck, is_same_content};
+use super::{AliasKind, GuardCheck};
 use crate::fields::keys;
 use crate::route::fastcgi::SCRIPT_SUFFIX;
 use crate::route::policy::Exceptions;
@@ -100,8 +100,7 @@ impl GuardCheck<'_> {
         let place = self.index.find(&self.facts.with_path(direct))?;
         let serves_path = self.index.choices[place].members.iter().any(|member| {
             let changed = rewritten(&member.entry, direct).ok().flatten();
-            is_same_content(self.entry, &member.entry)
-                && TargetScan::new(changed.as_deref().unwrap_or(direct)).path == path
+            self.is_same_content(&member.entry) && TargetScan::new(changed.as_deref().unwrap_or(direct)).path == path
         });
         serves_path.then_some(place)
     }

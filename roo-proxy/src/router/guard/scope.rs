@@ -29,7 +29,7 @@ impl AliasKind {
         match self {
             AliasKind::Cleaned => [No, No, No, Yes],
             AliasKind::Spelling => [Always, Yes, SameUpstream, No],
-            AliasKind::Upstream => [Yes, No, No, No],
+            AliasKind::Upstream => [Yes, Yes, No, No],
             AliasKind::Rewrite => [No, Yes, ForPhp, No],
             AliasKind::OwnPath | AliasKind::Page => [Yes, Yes, Yes, No],
             AliasKind::FixedFile => [UnlessPublic, UnlessPublic, UnlessPublic, No],
@@ -64,11 +64,11 @@ impl GuardCheck<'_> {
         other.restricts_access && self.counts(other, scope, &|theirs| !self.access.is_as_strict_as(theirs))
     }
 
-    /// A fixed error counts whatever guards the request's rule has, but not for a stripped prefix.
+    /// A fixed error counts whatever guards the request's rule has.
     ///
-    /// `/a.html` is hidden, and `/mount` strips its prefix:
+    /// `/a.html` is hidden:
     /// - Refused: `/A.html`.
-    /// - Admitted: `/mount/a.html`.
+    /// - Admitted: `/docs/a.html`.
     fn avoids_fixed_error(&self, other: &Choice, scope: GuardScope) -> bool {
         other.denies && self.counts(other, scope, &|_| true)
     }
@@ -116,7 +116,7 @@ impl GuardCheck<'_> {
     /// - Refused: `/x/../login`.
     /// - Admitted: `/Login`, if the root rule has another upstream.
     fn may_share_upstream(&self, member: &Member) -> bool {
-        let is_shared = |to| self.entry.route.upstreams().any(|own| is_same_upstream(to, own));
+        let is_shared = |to| self.upstreams().any(|own| is_same_upstream(to, own));
         !member.has_upstream() || member.entry.route.upstreams().any(is_shared)
     }
 
@@ -143,7 +143,7 @@ impl GuardCheck<'_> {
     /// `/docs/index.html` is hidden:
     /// - Refused: `/docs/` on the root rule.
     /// - Admitted: `/docs/` on a rule for exactly that path.
-    fn names_requested_path(&self) -> bool {
+    pub(super) fn names_requested_path(&self) -> bool {
         let path = self.facts.target.canonical();
         let conditions = self.entry.route.settings().matching.as_ref();
         path == self.entry.prefix().without_final_slash()

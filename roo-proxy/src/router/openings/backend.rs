@@ -40,10 +40,14 @@ pub(super) fn backends(rule: &Rule) -> impl Iterator<Item = Backend<'_>> {
     destinations(rule).map(Backend::of)
 }
 
-/// `http://s3/a` and `http://s3/b` are different applications, but `http://s3` reaches both.
+/// `http://s3/a` and `http://s3/b` are different applications, but `http://s3` reaches both. Different applications may
+/// have the same standby, such as an apology page.
 pub(super) fn share_backend(rule: &Rule, other: &Rule) -> bool {
     let is_shared = |a: &Destination, b: &Destination| {
         Backend::of(a) == Backend::of(b) && below(&a.path, &b.path).or(below(&b.path, &a.path)).is_some()
     };
-    destinations(rule).any(|own| destinations(other).any(|theirs| is_shared(own, theirs)))
+    destinations(rule).any(|own| {
+        let mut shared = destinations(other).filter(|theirs| is_shared(own, theirs));
+        shared.any(|theirs| !(rule.entry.route.is_standby(own) && other.entry.route.is_standby(theirs)))
+    })
 }

@@ -4,8 +4,9 @@ use super::backend::share_backend;
 use super::opening;
 use crate::route::key::RuleKey;
 use crate::router::conditions::tests_path;
+use crate::router::overlap::{is_within, literal_start, precedes};
 use crate::router::rules::{Rule, Rules};
-use crate::router::warnings::{forwards, is_within, precedes};
+use crate::router::warnings::forwards;
 use crate::router::{HostRoutes, RuleFinding};
 
 /// The most findings for one block and one origin.
@@ -34,7 +35,7 @@ fn is_block(rule: &Rule) -> bool {
 
 /// The rule among `rules` that forwards the path of `block`.
 fn serving<'a>(rules: &'a Rules, block: &Rule) -> Option<&'a Rule> {
-    let wider = rules.iter().filter(|rule| is_within(block, rule) && forwards(rule));
+    let wider = rules.iter().filter(|rule| is_within(block.key(), rule.key()) && forwards(rule));
     wider.max_by_key(|rule| (rule.key().path.as_str().len(), rule.key().name.is_none()))
 }
 
@@ -47,7 +48,7 @@ fn bypassing<'a>(rules: &'a Rules, block: &Rule, site: Option<&Rule>) -> Vec<&'a
     }
 
     let has_path_condition = block.settings().matching.iter().any(tests_path);
-    let earlier = rules.iter().filter(|rule| forwards(rule) && precedes(rule, block) && may_share_paths(rule, block));
+    let earlier = rules.iter().filter(|rule| forwards(rule) && precedes(*rule, block) && may_share_paths(rule, block));
     earlier.filter(|rule| !has_path_condition || is_same_site(rule)).collect()
 }
 
@@ -59,16 +60,6 @@ fn may_share_paths(rule: &Rule, block: &Rule) -> bool {
 
     let path = rule.key().path.as_str();
     of_prefix.into_iter().chain(of_regex).all(|start| start.starts_with(path) || path.starts_with(start))
-}
-
-/// What every path that matches `pattern` starts with, if that is evident.
-fn literal_start(pattern: &str) -> Option<&str> {
-    let anchored = pattern.strip_prefix('^').filter(|rest| !rest.contains('|'))?;
-    let rest = anchored.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "/-_".contains(c));
-
-    let is_last_optional = rest.starts_with(['?', '*', '{']);
-    let length = anchored.len() - rest.len();
-    anchored.get(..length.saturating_sub(usize::from(is_last_optional)))
 }
 
 fn has_same_block(rules: &Rules, rule: &Rule, block: &Rule) -> bool {

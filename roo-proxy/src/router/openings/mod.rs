@@ -7,6 +7,7 @@ mod blocks;
 mod no_auth;
 mod second_names;
 
+use super::inheritance::InheritanceEffect;
 use super::rules::{Rule, Rules};
 use super::warnings::forwards;
 use super::{RouteTable, RuleFinding};
@@ -19,6 +20,7 @@ impl RouteTable {
         for host in hosts {
             let Some(routes) = self.host(host) else { continue };
             found.extend(self.lifted_by_no_auth(host));
+            found.extend(routes.origins().flat_map(|rules| rules.iter()).filter_map(inherited));
             found.extend(blocks::bypassed(routes));
             found.extend(routes.origins().filter_map(|rules| self.taken_from_wildcard(rules)));
         }
@@ -42,6 +44,16 @@ impl RouteTable {
         let fix = format!("add the route {origin} with the settings of {}", served.key());
         Some(opening(rules.iter().next()?, served, &problem, &fix))
     }
+}
+
+/// A rule that is not served as it is written. A deferred inheritance is a lasting finding.
+fn inherited(rule: &Rule) -> Option<RuleFinding> {
+    let inheritance = rule.entry.inheritance().filter(|it| it.effect != InheritanceEffect::Deferred)?;
+    let mut finding = inheritance.finding(rule.key());
+    if !inheritance.is_protected() {
+        finding.problem.push_str(", so it answers 503");
+    }
+    Some(finding)
 }
 
 /// A finding about `rule` that names `other`.

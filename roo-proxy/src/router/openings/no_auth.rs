@@ -4,8 +4,9 @@ use super::backend::share_backend;
 use super::opening;
 use crate::route::host::HostPattern;
 use crate::route::origin::Scheme;
+use crate::router::overlap::{is_twin, precedes};
 use crate::router::rules::{Rule, Rules};
-use crate::router::warnings::{forwards, is_login, is_twin, precedes};
+use crate::router::warnings::{forwards, is_login};
 use crate::router::{RouteTable, RuleFinding};
 
 impl RouteTable {
@@ -19,7 +20,7 @@ impl RouteTable {
 
             let problem =
                 format!("is public, and takes requests from {} without {}", protected.key(), names.join(" and "));
-            let fix = "routes inherit nothing, so add what this route should keep with `roo route set`";
+            let fix = "a public route inherits nothing, so add what this route should keep with `roo route set`";
             (!names.is_empty()).then(|| opening(rule, protected, &problem, fix))
         });
         findings.collect()
@@ -61,5 +62,7 @@ fn takes_requests(rules: &Rules, rule: &Rule, other: &Rule) -> bool {
     if rules.origin() == theirs {
         return precedes(rule, other);
     }
-    rules.origin().scheme == Scheme::Http && theirs.scheme == Scheme::Https && is_twin(rules, rule, other)
+    rules.origin().scheme == Scheme::Http
+        && theirs.scheme == Scheme::Https
+        && is_twin(rule.key(), other.key(), rules.get(other.key()).is_some())
 }

@@ -7,8 +7,9 @@ use super::opening;
 use crate::route::host::HostPattern;
 use crate::route::origin::Scheme;
 use crate::router::conditions::client_lists;
+use crate::router::overlap::is_within;
 use crate::router::rules::Rule;
-use crate::router::warnings::{forwards, is_within};
+use crate::router::warnings::forwards;
 use crate::router::{HostRoutes, RouteTable, RuleFinding};
 
 const FIX: &str = "give it the same protection, or replace it with `roo domain add NAME --route HOST`, which shares \
@@ -50,7 +51,7 @@ impl RouteTable {
 
     /// Whether `open` serves what `protected` protects.
     fn bypasses(&self, open: &Rule, protected: &Rule) -> bool {
-        if has_lasting_finding(open, protected) || !share_backend(open, protected) {
+        if is_for_inheritance(open, protected) || !share_backend(open, protected) {
             return false;
         }
 
@@ -63,13 +64,13 @@ impl RouteTable {
         };
         let counterpart =
             self.rules_of(&open.key().origin).and_then(|rules| rules.iter().find(|it| is_counterpart(it)));
-        if is_within(protected, open) {
+        if is_within(protected.key(), open.key()) {
             return counterpart.is_none();
         }
 
         // The counterpart also guards a path that becomes `/admin`, such as `/api/admin` without its prefix.
         let is_guarded = counterpart.is_some_and(|rule| share_backend(open, rule));
-        is_within(open, protected)
+        is_within(open.key(), protected.key())
             || open.settings().changes_path() && !is_guarded
             || protected.settings().changes_path()
     }
@@ -111,8 +112,8 @@ fn is_open(rule: &Rule) -> bool {
     settings.auth.is_none() && !selects_clients && !is_excepted && forwards_openly(rule)
 }
 
-/// Other findings compare the rules of one origin, and a host's HTTP rules with its HTTPS rules.
-fn has_lasting_finding(open: &Rule, protected: &Rule) -> bool {
+/// [Inheritance](crate::router::inheritance) covers the rules of one origin, and a host's HTTP rules beside its HTTPS rules.
+fn is_for_inheritance(open: &Rule, protected: &Rule) -> bool {
     let own = &open.key().origin;
     let theirs = &protected.key().origin;
     let is_http_twin = own.host == theirs.host && own.scheme == Scheme::Http && theirs.scheme == Scheme::Https;

@@ -270,3 +270,26 @@ async fn the_services_of_policies_and_of_the_route_are_all_asked_in_order() {
         assert_eq!(std::mem::take(&mut *login.asked.lock().unwrap()).len(), 2);
     }
 }
+
+#[tokio::test]
+async fn a_visitor_sends_no_identity_header_that_the_route_does_not_list() {
+    let bench = Bench::start();
+    let upstream = Upstream::echo("shop").await;
+    let service = AuthService::start().await;
+    let forged = ["Remote-Groups", "Remote_Email", "X-Authentik-Groups", "X-Auth-Request-Email", "X-Forwarded-User"];
+    let lines = forged.map(|name| format!("{name}: forged"));
+    let lines: Vec<&str> = lines.iter().map(String::as_str).chain(["Cookie: as=ann", "X-Team: own"]).collect();
+
+    let mut route = json!({"auth": {"forward": {"url": service.server.url(), "copy_headers": "Remote-User"}}});
+    protect(&bench, &upstream, route.clone());
+    let headers = seen(&ask(&bench, &lines).await)["headers"].take();
+    assert!(!headers.to_string().contains("forged"), "{headers}");
+    assert_eq!([&headers["remote-user"], &headers["x-team"]], ["ann", "own"]);
+
+    route["headers"] = json!({"request": {"set": {"Remote-Groups": "{header.Remote-Groups}"}}});
+    protect(&bench, &upstream, route);
+    assert_eq!(seen(&ask(&bench, &lines).await)["headers"]["remote-groups"], "forged");
+
+    protect(&bench, &upstream, json!({}));
+    assert_eq!(seen(&ask(&bench, &lines).await)["headers"]["x-authentik-groups"], "forged");
+}

@@ -92,7 +92,11 @@ async fn the_route_and_not_the_token_chooses_the_algorithm() {
         ];
         let one_line = signer.public.replace('\n', "\\n");
         for key in [signer.public.replace('\n', "\r\n"), one_line] {
-            protect(&bench, &upstream, json!({"auth": {"jwt": {"key": key, "algorithms": [algorithm]}}}));
+            protect(
+                &bench,
+                &upstream,
+                json!({"auth": {"jwt": {"key": key, "algorithms": [algorithm], "audience": "shop"}}}),
+            );
             assert_eq!(status(&show(&bench, &token).await), 200, "{algorithm:?}");
             for forged in &forged {
                 assert_eq!(outcome(&show(&bench, forged).await), (401, "auth-failed"), "{forged}");
@@ -167,7 +171,7 @@ async fn keys_are_fetched_at_a_bounded_rate_and_rotate() {
     })
     .await;
     let (bench, upstream) = (Bench::start(), Upstream::echo("shop").await);
-    let jwt = json!({"jwks_url": format!("{}/o/shop/jwks/", provider.url()), "algorithms": ["ES256", "RS256"]});
+    let jwt = json!({"jwks_url": format!("{}/o/shop/jwks/", provider.url()), "algorithms": ["ES256", "RS256"], "audience": "shop"});
     protect(&bench, &upstream, json!({"auth": {"jwt": jwt}}));
 
     let (began, token) = (tokio::time::Instant::now(), old.token(json!({})));
@@ -204,7 +208,11 @@ async fn keys_are_found_behind_a_redirect_and_with_a_leading_zero_but_not_if_the
     let url = provider.url();
     let front = Upstream::serve(move |_| std::future::ready(moved(&url))).await;
     let (bench, upstream) = (Bench::start(), Upstream::echo("shop").await);
-    protect(&bench, &upstream, json!({"auth": {"jwt": {"jwks_url": front.url(), "algorithms": ["RS256", "ES256"]}}}));
+    protect(
+        &bench,
+        &upstream,
+        json!({"auth": {"jwt": {"jwks_url": front.url(), "algorithms": ["RS256", "ES256"], "audience": "shop"}}}),
+    );
     assert_eq!(status(&show(&bench, &padded.token(json!({}))).await), 200);
     assert_eq!(status(&show(&bench, &encrypting.token(json!({}))).await), 401);
 }
@@ -216,7 +224,11 @@ async fn without_keys_nobody_passes() {
     let page = Upstream::says(&["HTTP/1.1 200 OK\r\n\r\n<html>"]).await;
     let moved = Upstream::says(&["HTTP/1.1 302 Found\r\n\r\n{\"keys\": []}"]).await;
     for provider in [page, moved] {
-        protect(&bench, &upstream, json!({"auth": {"jwt": {"jwks_url": provider.url(), "algorithms": ["ES256"]}}}));
+        protect(
+            &bench,
+            &upstream,
+            json!({"auth": {"jwt": {"jwks_url": provider.url(), "algorithms": ["ES256"], "audience": "shop"}}}),
+        );
         assert_eq!(outcome(&show(&bench, &token).await), (503, "auth-unavailable"));
         assert_eq!(provider.connections(), 1);
     }
@@ -225,7 +237,7 @@ async fn without_keys_nobody_passes() {
 #[tokio::test]
 async fn it_works_on_every_protocol() {
     let bearer = |secret| format!("Bearer {}", Signer::secret(secret).token(json!({})));
-    let route = json!({"auth": {"jwt": {"key": SECRET, "algorithms": ["HS256"]}}});
+    let route = json!({"auth": {"jwt": {"key": SECRET, "algorithms": ["HS256"], "audience": "shop"}}});
     check_all_protocols(&Bench::start(), route, ["authorization", &bearer(SECRET), &bearer("other")], (401, "16"))
         .await;
 }
@@ -263,10 +275,31 @@ async fn a_forward_auth_service_gets_the_claims_and_not_the_clients_headers() {
         std::future::ready(Response::builder().status(403).body(full(identity.join(" "))).unwrap())
     })
     .await;
-    let jwt = json!({"key": SECRET, "algorithms": ["HS256"], "claims_to_headers": {"sub": "X-User", "role": "X-Role"}});
+    let jwt = json!({"key": SECRET, "algorithms": ["HS256"], "audience": "shop", "claims_to_headers": {"sub": "X-User", "role": "X-Role"}});
     protect(&bench, &upstream, json!({"auth": {"jwt": jwt, "forward": {"url": auth.url()}}}));
     let bearer = format!("Authorization: Bearer {}", signer.token(json!({})));
     let response = ask(&bench, &[&bearer, "X-User: root", "X_User: root", "X-Role: admin"]).await;
     assert_eq!(outcome(&response), (403, "auth-denied"));
     assert_eq!(response.split_once("\r\n\r\n").unwrap().1, "x-user=ann");
+}
+
+#[tokio::test]
+async fn a_token_with_an_audience_needs_a_route_with_one() {
+    let bench = Bench::start();
+    let upstream = Upstream::echo("shop").await;
+    let signer = Signer::secret(SECRET);
+    for (audience, expected) in [(None, [200, 401, 401]), (Some("*"), [200; 3]), (Some("shop"), [401, 200, 401])] {
+        let mut jwt = json!({"key": SECRET, "algorithms": "HS256"});
+        if let Some(audience) = audience {
+            jwt["audience"] = audience.into();
+        }
+        protect(&bench, &upstream, json!({"auth": {"jwt": jwt}}));
+        for (aud, expected) in [Value::Null, json!("shop"), json!(["blog"])].into_iter().zip(expected) {
+            assert_eq!(status(&show(&bench, &signer.token(json!({"aud": aud}))).await), expected, "{audience:?} {aud}");
+        }
+
+        let route = json!({"to": "http://a", "auth": {"jwt": jwt}}).to_string();
+        let level = route.parse::<roo_proxy::RouteDocument>().unwrap().feature_level();
+        assert_eq!(level == 9, audience == Some("*"));
+    }
 }

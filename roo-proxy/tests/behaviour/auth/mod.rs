@@ -5,6 +5,8 @@ mod clients;
 mod forward;
 mod jwt;
 mod oidc;
+mod private;
+mod redirects;
 
 use futures_util::{SinkExt, StreamExt};
 use http::{Request, Response};

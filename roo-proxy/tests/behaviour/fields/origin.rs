@@ -104,8 +104,7 @@ fn a_setting_of_the_host_that_another_rule_overrides_is_reported() {
 
 #[test]
 fn an_unreadable_protection_of_the_origin_closes_all_its_rules() {
-    for (root, closes) in [(json!({"client_tls": {"later": 1}}), true), (json!({"clean_paths": 7, "later": 1}), false)]
-    {
+    for (root, closes) in [(json!({"client_tls": {"later": 1}}), true), (json!({"clean_paths": 7}), false)] {
         let mut table = table(&[(BELOW[0], json!({})), (BELOW[1], json!({}))]);
         table.set_document(&key(ROOT), RouteDocument::closed_from(root.to_string().as_bytes(), "x"));
         assert_eq!(BELOW.map(|rule| served(&table, rule).settings().closed.is_some()), [closes; 2], "{root}");

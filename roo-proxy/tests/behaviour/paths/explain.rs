@@ -40,7 +40,6 @@ async fn an_explanation_has_the_rule_the_misses_and_the_effects() {
     let guards = ["allow_clients", "rate_limit", "auth.basic"];
     assert_eq!(names, [&guards[..], &["strip_prefix", "headers.request", "compress", "cdn_cache"]].concat());
     assert_eq!(explained.policies[0].effect, "192.0.2.1 is not in 10.0.0.0/8 and gets 403");
-    assert!(explained.warnings[0].starts_with("shop.test:https/api/;beta is open"), "{:?}", explained.warnings);
     let text = serde_json::to_string(&explained).unwrap();
     assert!(!text.contains("qUqP") && !text.contains("hidden"), "{text}");
 
@@ -69,7 +68,14 @@ async fn policies_are_listed_in_the_order_in_which_they_run() {
     let limits = json!([{"rate": "1/s", "by": "header:x-key"}, {"rate": "2/s", "by": "route"}, "3/s"]);
     let bench = start(&[("shop.test:https", to(&web, json!({"rate_limit": limits, "auth": {"forward": web.url()}})))]);
     let explained = bench.control.explain_request(&request("/")).await;
-    let expected = ["for each client", "passes only if", "for each value of x-key", "for all clients", "is private"];
+    let expected = [
+        "for each client",
+        "removes remote-email",
+        "passes only if",
+        "for each value of x-key",
+        "for all clients",
+        "is private",
+    ];
     assert_eq!(explained.policies.len(), expected.len());
     for (policy, expected) in explained.policies.iter().zip(expected) {
         assert!(policy.effect.contains(expected), "{:?}", explained.policies);

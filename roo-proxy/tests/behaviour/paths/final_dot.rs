@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{expect, open, protected, start, to};
+use super::{expect, open, protected, public, start, to};
 use crate::bench::Bench;
 use crate::upstream::Upstream;
 
@@ -24,7 +24,7 @@ async fn a_final_dot_segment_avoids_no_guard_of_the_path_without_a_slash() {
         for cleans_paths in [false, true] {
             bench.only_routes(&[
                 ("shop.test:http", to(&web, json!({"clean_paths": cleans_paths})).to_string()),
-                ("shop.test:http/;1", to(&web, json!({"match": {"regex": "^/api/"}})).to_string()),
+                ("shop.test:http/;1", to(&web, json!({"match": {"regex": "^/api/"}, "auth": "none"})).to_string()),
                 ("shop.test:http/;2", guarded.to_string()),
             ]);
             for path in SPELLINGS {
@@ -57,7 +57,7 @@ async fn a_final_dot_segment_is_forwarded_if_neither_reading_has_a_guard() {
     for rules in [
         vec![("shop.test:http", open(&web))],
         vec![("shop.test:http", open(&web)), ("shop.test:http/admin", protected(&web))],
-        vec![("shop.test:http", protected(&web)), ("shop.test:http/files", open(&web))],
+        vec![("shop.test:http", protected(&web)), ("shop.test:http/files", public(&web))],
         vec![("shop.test:http", open(&web)), ("shop.test:http/;1", protect_exactly("/files/a/secret"))],
         vec![("shop.test:http", open(&web)), ("shop.test:http/;1", protect_exactly("/"))],
     ] {

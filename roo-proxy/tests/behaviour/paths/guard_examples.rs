@@ -31,7 +31,6 @@ async fn the_examples_of_the_access_check_hold() {
     // The function, the rules by their paths, the request and its status.
     #[rustfmt::skip]
     let examples = [
-        ("only_removes_prefix", vec![("", open(&web)), ("/old", rewrite("^/old/(.*)", "/$1")), ("/b.php", hidden())], "/old/b.php", 200),
         ("rewrites_to", vec![("/app", rewrite("^/app/a.*", "/a.html")), ("/app/a.html", hidden())], "/app/a", 400),
         ("rewrites_to", vec![("/app", rewrite("^/app/a$", "/a.html")), ("/app/a.html", hidden())], "/app/a", 200),
         ("avoids_restriction", vec![("", listed()), ("/a.html", listed())], "/a", 200),

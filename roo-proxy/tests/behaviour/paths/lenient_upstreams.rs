@@ -6,7 +6,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::{open, protected, send, start, to};
+use super::{open, protected, public, send, start, to};
 use crate::bench::Bench;
 use crate::client::{field, status};
 use crate::upstream::{Upstream, read_head};
@@ -181,9 +181,9 @@ async fn open_paths_of_a_protected_host_lead_nowhere_else() {
     let web = upstream().await;
     let bench = start(&[
         ("shop.test:http", protected(&web)),
-        ("shop.test:http/public", open(&web)),
-        ("shop.test:http/admin/public", open(&web)),
-        ("shop.test:http/static", to(&web, json!({"rewrite": {"from": "^/static", "to": "/public"}}))),
+        ("shop.test:http/public", public(&web)),
+        ("shop.test:http/admin/public", public(&web)),
+        ("shop.test:http/static", to(&web, json!({"rewrite": {"from": "^/static", "to": "/public"}, "auth": "none"}))),
     ]);
     check(&bench, |path| !is_in(path, "/public") && !is_in(path, "/admin/public")).await;
 }

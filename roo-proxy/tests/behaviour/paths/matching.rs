@@ -220,7 +220,7 @@ async fn websockets_follow_the_rules() {
         socket.next().await;
     })
     .await;
-    let stripping = to(&chat, json!({"strip_prefix": true, "match": {"methods": "GET"}}));
+    let stripping = to(&chat, json!({"strip_prefix": true, "match": {"methods": "GET"}, "auth": "none"}));
     let bench = start(&[
         ("shop.test:http/chat", stripping.clone()),
         ("shop.test:https/chat", stripping),

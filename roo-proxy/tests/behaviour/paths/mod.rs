@@ -5,6 +5,8 @@ mod cleaned;
 mod explain;
 mod final_dot;
 mod guard_examples;
+mod hidden;
+mod inheritance;
 pub(crate) mod lenient_upstreams;
 mod matching;
 mod mounted;
@@ -42,6 +44,11 @@ fn to(upstream: &Upstream, mut fields: Value) -> Value {
 
 fn open(upstream: &Upstream) -> Value {
     to(upstream, json!({}))
+}
+
+/// Open also below a protected rule.
+fn public(upstream: &Upstream) -> Value {
+    to(upstream, json!({"auth": "none"}))
 }
 
 /// Answers 403 to every client.

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{echoed, expect, open, protected, send, start, to};
+use super::{echoed, expect, open, protected, public, send, start, to};
 use crate::upstream::Upstream;
 
 const AMBIGUOUS: &str = "400 ambiguous-path";
@@ -13,9 +13,9 @@ async fn another_reading_that_leads_to_a_protected_rule_is_refused() {
     let bench = start(&[
         ("shop.test:http", open(&web)),
         ("shop.test:http/admin", protected(&web)),
-        ("shop.test:http/admin/public", open(&web)),
+        ("shop.test:http/admin/public", public(&web)),
         ("shop.test:http/Secret", protected(&web)),
-        ("shop.test:http/secret", open(&web)),
+        ("shop.test:http/secret", public(&web)),
         ("shop.test:http/;metrics", to(&web, json!({"match": {"exact": "/metrics"}, "allow_clients": []}))),
         (
             "shop.test:http/;scripts",
@@ -75,7 +75,7 @@ async fn harmless_spellings_are_forwarded_as_they_came() {
     let web = Upstream::echo("web").await;
     let targets = ["/files/a%2Fb", "/files/a%5Cb%3B%25", "/files/a/../B", "/files//a;v=1", "/files/a?next=/../admin"];
     for rules in [
-        vec![("shop.test:http", protected(&web)), ("shop.test:http/files", open(&web))],
+        vec![("shop.test:http", protected(&web)), ("shop.test:http/files", public(&web))],
         vec![("shop.test:http", open(&web)), ("shop.test:http/admin", protected(&web))],
         vec![("shop.test:http", open(&web))],
     ] {

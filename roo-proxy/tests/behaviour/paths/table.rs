@@ -1,4 +1,4 @@
-//! Route documents, named policies and warnings, without a proxy.
+//! Route documents and named policies, without a proxy.
 
 use roo_proxy::policy::{NamedPolicy, visit_secrets};
 use roo_proxy::{Route, TlsVersion};
@@ -149,41 +149,4 @@ fn the_strictest_client_tls_holds_for_the_origin() {
     rules.remove_rule(&key("a:https/c"));
     assert!(rules.rule(&key("a:https/d")).unwrap().settings().closed.is_none());
     assert_eq!((rules.rule(&key("a:https")).unwrap().client_tls.ca.as_ref(), rules.len()), (Some(&other), 2));
-}
-
-#[test]
-fn open_rules_that_take_protected_requests_are_reported() {
-    let (open, protected) = (json!({"to": "http://a"}), json!({"to": "http://a", "auth": {"basic": ALICE}}));
-    let rules = table(&[
-        ("a:https", open.clone()),
-        ("a:https/admin", protected.clone()),
-        ("a:https/admin/below", open.clone()),
-        ("a:https/admin/meant", json!({"to": "http://a", "auth": "none"})),
-        ("a:https/admin/moved", json!({"redirect": "/"})),
-        ("a:https/admin;beside", json!({"to": "http://a", "match": {"methods": "GET"}})),
-        ("a:https/admin;canary", json!({"to": "http://a", "weight": 5})),
-        ("a:http", open.clone()),
-        ("a:http/hook", open.clone()),
-        ("b:https", open.clone()),
-        ("b:https/admin", protected.clone()),
-        ("b:http", open.clone()),
-        ("b:http/admin", protected.clone()),
-        ("c:https", protected),
-        ("c:http", open),
-        ("d:https/;first", json!({"to": "http://a", "auth": {"basic": ALICE}, "weight": 0})),
-        ("d:https/;second", json!({"to": "http://a", "weight": 5})),
-    ]);
-    let reported: Vec<_> = rules.all_warnings().iter().map(|warning| warning.key.to_string()).collect();
-    assert_eq!(
-        reported,
-        [
-            "a:http",
-            "a:https/admin/;beside",
-            "a:https/admin/;canary",
-            "a:https/admin/below/",
-            "c:http",
-            "d:https/;second"
-        ]
-    );
-    assert!(rules.warnings(&"c".parse().unwrap())[0].message.contains("\"auth\": \"none\""));
 }

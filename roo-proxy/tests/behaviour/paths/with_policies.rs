@@ -42,8 +42,8 @@ async fn a_preflight_matches_by_its_method_only_where_roo_answers_it() {
     let bench = start(&[
         ("shop.test:http", open(&web)),
         ("shop.test:http/admin", protected(&web)),
-        ("shop.test:http/admin;write", to(&web, json!({"match": {"methods": "PUT"}, "cors": cors}))),
-        ("shop.test:http/admin;read", to(&web, json!({"match": {"methods": "GET"}}))),
+        ("shop.test:http/admin;write", to(&web, json!({"match": {"methods": "PUT"}, "cors": cors, "auth": "none"}))),
+        ("shop.test:http/admin;read", to(&web, json!({"match": {"methods": "GET"}, "auth": "none"}))),
     ]);
     for (path, method, expected) in [
         ("/admin", "PUT", "204"),

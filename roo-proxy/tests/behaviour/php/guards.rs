@@ -100,8 +100,11 @@ async fn generated_sites_serve_all_open_content_and_no_guarded_content() {
         };
         let mut rules = vec![
             (String::new(), with(json!({"rewrite": {"from": "^/blog(/.*)", "to": "$1"}}), &open)),
-            ("/old".to_owned(), with(json!({"rewrite": {"from": "^/old/(.*)", "to": "/$1"}}), &open)),
-            ("/mount".to_owned(), with(json!({"strip_prefix": true}), &open)),
+            (
+                "/old".to_owned(),
+                with(json!({"rewrite": {"from": "^/old/(.*)", "to": "/$1"}, "no_inherit": true}), &open),
+            ),
+            ("/mount".to_owned(), with(json!({"strip_prefix": true, "no_inherit": true}), &open)),
         ];
         // Each has a path, whether it covers all below that, and whether it is a fixed error.
         let mut guards: Vec<(String, bool, bool)> = Vec::new();
@@ -120,10 +123,9 @@ async fn generated_sites_serve_all_open_content_and_no_guarded_content() {
             guards.push((path, form == 0, is_error));
         }
         php.rules(&rules.iter().map(|(path, rule)| (path.as_str(), rule.clone())).collect::<Vec<_>>());
-        let is_guarded = |file: &str, request: &str| {
+        let is_guarded = |file: &str| {
             let all = [urls(file), urls(file.trim_end_matches(".gz"))].concat();
-            let mut counting = guards.iter().filter(|(.., is_error)| !(*is_error && request.starts_with("/mount")));
-            counting.any(|(path, is_prefix, _)| {
+            guards.iter().any(|(path, is_prefix, _)| {
                 all.iter().any(|url| url == path || *is_prefix && path.ends_with('/') && url.starts_with(path))
             })
         };
@@ -139,11 +141,8 @@ async fn generated_sites_serve_all_open_content_and_no_guarded_content() {
                 for request in other.iter().chain([&plain]).filter(|request| !request.contains('#')) {
                     let response = php.explained(request).await;
                     let content = body(&response).strip_prefix("content of ");
-                    assert!(
-                        !content.is_some_and(|it| is_guarded(it, request)),
-                        "{request} gives {content:?}, {context}"
-                    );
-                    if *request == plain && !is_guarded(file, request) {
+                    assert!(!content.is_some_and(is_guarded), "{request} gives {content:?}, {context}");
+                    if *request == plain && !is_guarded(file) {
                         assert_eq!(content, Some(file.as_str()), "{request}: {response}, {context}");
                         served += 1;
                     }

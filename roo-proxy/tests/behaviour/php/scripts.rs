@@ -106,8 +106,8 @@ async fn no_spelling_runs_a_protected_script() {
     let open = [
         ("", json!({"auth": "none"})),
         ("/;assets", json!({"match": {"regex": r"\.css$"}, "auth": "none"})),
-        ("/app", json!({"strip_prefix": true})),
-        ("/old", json!({"rewrite": {"from": "^/old/(.*)", "to": "/$1"}})),
+        ("/app", json!({"strip_prefix": true, "no_inherit": true})),
+        ("/old", json!({"rewrite": {"from": "^/old/(.*)", "to": "/$1"}, "no_inherit": true})),
     ];
     php.rules(&open);
     php.expect(&[("GET /old/admin.php/x", "/admin.php /x"), ("GET /app/admin/", "/admin/index.php -")]).await;
@@ -115,8 +115,8 @@ async fn no_spelling_runs_a_protected_script() {
     for mut guard in guards {
         guard["match"] = json!({"regex": r"^/admin(/index)?\.php$"});
         php.rules(&[&open[..], &[("/;guard", guard.clone())]].concat());
-        // As for HTTP upstreams, only a restriction reaches into a rule that changes the path.
-        let restricts = guard.get("allow_clients").is_some();
+        // As for HTTP upstreams, a limit does not reach into a rule that strips its prefix.
+        let restricts = guard.get("maintenance").is_none();
         for path in spellings.split(' ').chain(by_other_prefixes.split(' ').filter(|_| restricts)) {
             if php.send(&format!("POST {path}"), "").await.contains("X-Ran: /admin") {
                 bypasses.push(format!("{path} passes {guard}"));

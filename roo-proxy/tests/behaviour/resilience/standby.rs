@@ -280,3 +280,25 @@ fn an_invalid_standby_is_refused_with_its_own_name() {
     let error = udp.and_then(|route| route.check(&"*:53:udp".parse().unwrap())).unwrap_err();
     assert!(error.to_string().contains("standby"), "{error}");
 }
+
+#[tokio::test]
+async fn a_shared_standby_guards_its_paths_only_while_it_serves() {
+    let bench = Bench::start();
+    let shop = Upstream::echo("shop").await;
+    let api = Upstream::echo("api").await;
+    let standby = Upstream::echo("standby").await;
+    let get = async |path: &str| raw(bench.http, &format!("GET {path} HTTP/1.0\r\nHost: shop.test\r\n\r\n")).await;
+
+    for (to, admin, other) in [(api.url(), Some("api"), "api"), (refusing().await, None, "standby")] {
+        let routes = [
+            ("shop.test:http/admin", json!({"to": shop.url(), "standby": standby.url(), "allow_clients": []})),
+            ("shop.test:http/api", json!({"to": to, "standby": standby.url(), "strip_prefix": true})),
+        ];
+        bench.control.set_routes(crate::host_policies::table(&[], &routes));
+
+        let response = get("/api/admin/users").await;
+        assert_eq!(field(&response, "x-upstream"), admin, "{response}");
+        assert_eq!(field(&response, "roo-error"), admin.is_none().then_some("ambiguous-path"), "{response}");
+        assert_eq!(name_in(&get("/api/users").await), other);
+    }
+}

@@ -30,8 +30,6 @@ pub(crate) struct RouteFinding {
     item: Option<String>,
     /// Another rule whose settings it reveals.
     reveals: Option<RuleKey>,
-    /// It is about an open rule that takes requests from a protected one.
-    pub(super) is_overlap: bool,
     /// The check `expiry` reports it too.
     pub(crate) is_expiry: bool,
     /// The rule serves nobody.
@@ -94,7 +92,6 @@ impl From<RuleFinding> for RouteFinding {
             policy: finding.policy,
             item: None,
             reveals: finding.reveals,
-            is_overlap: finding.is_overlap,
             is_expiry: finding.is_expiry,
             is_outage: finding.is_outage,
             kind: finding.is_exposure.then_some(OPEN),

@@ -206,7 +206,7 @@ pub(crate) fn publish(
     let watches = context.loading.track("routes", Watches::new(&context.store, TableBuilder::PREFIXES));
     let (overrides, override_updates) = mpsc::channel(1);
     let relays = builder.state.relays.clone();
-    essential::spawn(follow(watches, builder, visited, override_updates, send));
+    essential::spawn(follow(context.store.clone(), watches, builder, visited, override_updates, send));
     history::start(context);
     credentials::start_encrypting(context);
     let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides, relays }));
@@ -214,14 +214,19 @@ pub(crate) fn publish(
 }
 
 async fn follow(
+    store: roo_kv::Store,
     mut watches: Tracked<Watches<4>>,
     mut builder: TableBuilder,
     mut visited: watch::Receiver<BTreeSet<String>>,
     mut overrides: mpsc::Receiver<(LocalOverrides, oneshot::Sender<()>)>,
     send: impl Fn(&TableBuilder, bool),
 ) -> Result<(), WatchError> {
-    builder.apply_all(watches.next_all().await?);
+    let batches = watches.next_all().await?;
+    builder.state.table.set_labels_inherit(store.feature_level() >= level::LABELS_INHERIT);
+    builder.apply_all(batches);
     send(&builder, !builder.names.is_empty());
+
+    let mut labels_must_inherit = std::pin::pin!(level::labels_must_inherit(store.clone()));
 
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -247,7 +252,17 @@ async fn follow(
                 }
                 names_changed = true;
             }
-            batches = watches.next_all() => names_changed = builder.apply_all(batches?),
+            () = &mut labels_must_inherit, if !builder.state.table.labels_inherit() => {
+                builder.state.table.set_labels_inherit(true);
+                names_changed = false;
+            }
+            batches = watches.next_all() => {
+                let batches = batches?;
+                if store.feature_level() >= level::LABELS_INHERIT {
+                    builder.state.table.set_labels_inherit(true);
+                }
+                names_changed = builder.apply_all(batches);
+            }
         }
         send(&builder, names_changed);
     }

@@ -81,6 +81,9 @@ pub(crate) struct Route {
     /// The policies that cover it by their `hosts`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) host_policies: Vec<String>,
+    /// Set if it has the login or the client lists of a route whose requests it takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) inherited: Option<InheritedProtection>,
     /// Whether it restricts access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) protected: Option<bool>,
@@ -99,6 +102,16 @@ pub(crate) struct Route {
     /// The address for a browser. Wildcards, TCP and UDP have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) url: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct InheritedProtection {
+    /// The protected route.
+    pub(crate) from: String,
+    /// Such as `auth` and `allow_clients`.
+    pub(crate) fields: Vec<String>,
+    /// Whether the route is for HTTP, and redirects to HTTPS instead of serving requests.
+    pub(crate) redirects: bool,
 }
 
 /// Whether a route serves its clients, as all nodes see it.
@@ -125,7 +138,7 @@ pub(crate) struct RouteDetails {
     pub(crate) key: String,
     #[schemars(with = "Option<external::RouteDocument>")]
     pub(crate) route: Option<Value>,
-    /// With its policies and pause applied. Only if the caller may read those policies.
+    /// With its policies, its inherited protection and its pause applied. Only if the caller may read where those come from.
     #[schemars(with = "Option<external::RouteDocument>", extend("x-nullable" = true))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) effective: Option<Option<Value>>,

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use roo_kv::{Key, Revision, Store};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{HostName, InheritanceEffect, RouteDocument, RouteTable, RuleKey};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
 use super::{RouteFinding, Routes, Stored, literals};
-use crate::features::routes::model::Route as Row;
+use crate::features::routes::model::{InheritedProtection, Route as Row};
 use crate::store::keys;
 
 /// Routes, named policies and pauses, and the table made of them. Cheap to clone.
@@ -165,8 +165,11 @@ impl State {
     /// The routes that are closed or reserved, each with its warning.
     pub(crate) fn all_closed(&self) -> impl Iterator<Item = (&Key, String)> {
         let has_host_policies = self.table.policies_with_hosts().next().is_some();
-        let may_be_closed =
-            move |stored: &Stored| has_host_policies || stored.route().is_none_or(RouteDocument::restricts_access);
+        let may_be_closed = move |stored: &Stored| {
+            has_host_policies
+                || stored.served.as_ref().is_none_or(|origin| self.table.is_protected(&origin.host))
+                || stored.route().is_none_or(RouteDocument::restricts_access)
+        };
         let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
         let is_reserved = move |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
         let closed = self.routes.iter().filter(move |(key, stored)| may_be_closed(stored) || is_reserved(key));
@@ -184,6 +187,12 @@ impl State {
             row.protected = Some(self.table.document(&rule).is_some_and(RouteDocument::restricts_access));
             let covering = self.table.host_policies(&rule).into_iter().map(ToString::to_string);
             row.host_policies = covering.collect();
+            row.inherited =
+                self.table.inheritance(&rule).filter(|it| it.is_protected()).map(|it| InheritedProtection {
+                    from: it.from.to_string(),
+                    fields: it.fields().into_iter().map(str::to_owned).collect(),
+                    redirects: it.effect == InheritanceEffect::Redirected,
+                });
             row.paused = Some(self.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
             if let Some(reason) = self.reserved(&rule).as_deref().or(self.closed(&rule)) {
                 row.error = Some(reason.to_owned());

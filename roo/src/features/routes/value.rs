@@ -4,6 +4,7 @@ use bytes::Bytes;
 use roo_kv::{Key, Op, SealError};
 use roo_proxy::RouteDocument;
 use roo_proxy::policy::{NamedPolicy, PolicyName};
+pub(crate) use roo_proxy::{CONTAINER_SOURCE_PREFIX, SWARM_SOURCE_PREFIX, is_from_labels};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -11,11 +12,6 @@ use super::credentials::{self, Credentials};
 use super::secrets;
 use crate::store::vault::Vault;
 use crate::store::{envelope, keys, put_or_delete};
-
-/// The `source` of a route from the labels of a Swarm service starts with this.
-pub(crate) const SWARM_SOURCE_PREFIX: &str = "docker:";
-/// The same for a standalone container.
-pub(crate) const CONTAINER_SOURCE_PREFIX: &str = "container:";
 
 /// What is encrypted of a route.
 #[derive(Serialize, Deserialize)]
@@ -76,11 +72,6 @@ pub(crate) fn without_credentials(value: &Bytes) -> Bytes {
 /// Who wrote a stored value, also if it cannot be decrypted or understood.
 pub(crate) fn source(value: &[u8]) -> Option<String> {
     Some(serde_json::from_slice::<Value>(value).ok()?.get("source")?.as_str()?.to_owned())
-}
-
-/// Whether a route with this `source` was written from Docker labels.
-pub(crate) fn is_from_labels(source: &str) -> bool {
-    [SWARM_SOURCE_PREFIX, CONTAINER_SOURCE_PREFIX].iter().any(|prefix| source.starts_with(prefix))
 }
 
 /// The canonical document of a route, with its secrets.

@@ -12,8 +12,8 @@ use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, cli, ensure};
 
-const HOOK: &str = "route-open:*.app.test:http/hook/";
-const FEED: &str = "route-open:*.app.test:http/feed/";
+const HOOK: &str = "route:*.app.test:http/hook/";
+const FEED: &str = "route:*.app.test:http/feed/";
 
 /// The output of a command that must fail.
 async fn refused(node: &Node, args: &[&str]) -> Result<String> {
@@ -26,12 +26,11 @@ async fn accepted(api: &Api) -> Result<Value> {
     Ok(api.get("/roo/v1/accepted").await?.json()?["accepted"].take())
 }
 
-/// Adds a site with a password, and the two open paths of [`HOOK`] and [`FEED`].
-async fn add_open_paths(node: &Node, upstream: &Upstream) -> Result<()> {
+/// Adds the routes of [`HOOK`] and [`FEED`], each with a weight that it shares with no other route.
+async fn add_warned_routes(node: &Node, upstream: &Upstream) -> Result<()> {
     let url = upstream.url();
-    run(node, &format!("route add http://*.app.test {url} --basic-auth {ANN}")).await?;
-    run(node, &format!("route add http://*.app.test/hook/ {url}")).await?;
-    run(node, &format!("route add http://*.app.test/feed/ {url}")).await?;
+    run(node, &format!("route add http://*.app.test/hook/ {url} --weight 50")).await?;
+    run(node, &format!("route add http://*.app.test/feed/ {url} --weight 50")).await?;
     let expected = ["warning route *.app.test:http/feed/", "warning route *.app.test:http/hook/"];
     diagnosed(node, &[], &expected).await.map(drop)
 }
@@ -40,12 +39,12 @@ async fn add_open_paths(node: &Node, upstream: &Upstream) -> Result<()> {
 async fn an_accepted_warning_leaves_doctor_the_status_and_the_attention_list() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;
-    add_open_paths(&node, &upstream).await?;
+    add_warned_routes(&node, &upstream).await?;
     let printed = run(&node, "doctor").await?;
     ensure!(printed.contains(&format!("if intended: roo doctor accept '{HOOK}'\n")), "{printed}");
 
     // The same finding about another route still shows.
-    cli::ok(&node, &["doctor", "accept", HOOK, "--reason", "a public webhook"]).await?;
+    cli::ok(&node, &["doctor", "accept", HOOK, "--reason", "a canary follows"]).await?;
     let (code, found) = doctor(&node, &["--strict"]).await?;
     assert_eq!((code, &found["accepted"], &found["findings"][0]["id"]), (1, &1.into(), &FEED.into()), "{found}");
     assert_eq!(findings(&node.api.get("/roo/v1/attention").await?.json()?), ["warning route *.app.test:http/feed/"]);
@@ -53,13 +52,13 @@ async fn an_accepted_warning_leaves_doctor_the_status_and_the_attention_list() -
     ensure!(status.contains("/feed/") && !status.contains("/hook/"), "{status}");
     // The dashboard's page of a route shows the same warnings.
     let shown = run(&node, "route show http://*.app.test/feed/").await?;
-    ensure!(shown.contains("/feed/ is open") && !shown.contains("/hook/ is open"), "{shown}");
+    ensure!(shown.contains("/feed/ has the weight") && !shown.contains("/hook/ has the weight"), "{shown}");
 
     cli::ok(&node, &["doctor", "accept", FEED]).await?;
     let printed = run(&node, "doctor --strict").await?;
     ensure!(printed.contains("2 accepted findings") && !printed.contains("/feed/"), "{printed}");
     let list = run(&node, "doctor accepted").await?;
-    ensure!(list.lines().any(|line| line.starts_with(HOOK) && line.ends_with("a public webhook")), "{list}");
+    ensure!(list.lines().any(|line| line.starts_with(HOOK) && line.ends_with("a canary follows")), "{list}");
 
     refused(&node, &["doctor", "unaccept", HOOK, "voters"]).await?;
     assert_eq!(doctor(&node, &[]).await?.1["accepted"], 2);
@@ -71,7 +70,7 @@ async fn an_accepted_warning_leaves_doctor_the_status_and_the_attention_list() -
 }
 
 #[tokio::test]
-async fn an_accepted_warning_about_a_route_hides_neither_its_outage_nor_that_it_is_open() -> Result<()> {
+async fn an_accepted_warning_about_a_route_does_not_hide_its_outage() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;
     let add = format!("route add http://app.test {}", upstream.url());
@@ -86,10 +85,6 @@ async fn an_accepted_warning_about_a_route_hides_neither_its_outage_nor_that_it_
 
     run(&node, &format!("{add} --allow-client 10.0.0.0/8 --deny-client 10.0.0.0/8")).await?;
     assert_eq!(ids().await?, json!([null]));
-
-    run(&node, &add).await?;
-    run(&node, &format!("route add https://app.test {} --basic-auth {ANN}", upstream.url())).await?;
-    assert_eq!(ids().await?, json!(["route-open:app.test:http"]));
     Ok(())
 }
 
@@ -111,13 +106,13 @@ async fn a_policy_that_precedes_its_route_is_not_called_a_mistake() -> Result<()
 async fn only_an_administrator_accepts_and_only_what_may_be_intended() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).secret()?).await?;
-    add_open_paths(&node, &upstream).await?;
+    add_warned_routes(&node, &upstream).await?;
     run(&node, "route add http://down.test http://nobody.service.roo").await?;
     let is_outage = |finding: &Value| finding["check"] == "instances";
     let attention = shows(&node.api, "/roo/v1/attention", |found| is_outage(&found["findings"][0])).await?;
     assert_eq!(attention["findings"][0].get("id"), None);
 
-    for unknown in ["instances:down.test:http", "route-open:other.test:http/hook/"] {
+    for unknown in ["instances:down.test:http", "route:other.test:http/hook/"] {
         let error = refused(&node, &["doctor", "accept", HOOK, unknown]).await?;
         ensure!(error.contains(unknown) && error.contains(&format!("{FEED}, {HOOK}")), "{error}");
     }
@@ -136,7 +131,7 @@ async fn an_acceptance_is_audited_and_outlasts_a_restart_and_a_restore() -> Resu
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let first = Start::new(&context, "first").args(FEW_CONNECTIONS).secret()?;
     let mut node = start(first.clone()).await?;
-    add_open_paths(&node, &upstream).await?;
+    add_warned_routes(&node, &upstream).await?;
     cli::ok(&node, &["doctor", "accept", HOOK]).await?;
     until("the audit log names the ID", async || {
         ensure!(node.process.output().contains(&format!("put com.roo.accepted:{HOOK}")));
@@ -161,7 +156,7 @@ async fn an_acceptance_is_audited_and_outlasts_a_restart_and_a_restore() -> Resu
 async fn an_acceptance_is_refused_while_a_rollback_is_possible() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).args(["--feature-level", "7"])).await?;
-    add_open_paths(&node, &upstream).await?;
+    add_warned_routes(&node, &upstream).await?;
 
     let error = refused(&node, &["doctor", "accept", HOOK]).await?;
     ensure!(error.contains("feature level 8"), "{error}");

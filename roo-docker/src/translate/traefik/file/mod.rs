@@ -9,7 +9,7 @@ use roo_proxy::{RouteDocument, RuleKey};
 use serde_json::{Map, Value, json};
 
 use self::keys::{Key, Keys};
-use super::super::{DraftRoute, Fields, LabelSources, Protocol, problem};
+use super::super::{DraftRoute, Fields, LabelSources, Protocol, inheritance, problem};
 use super::budget::Budget;
 use super::declared::{All, Declared, Label, Options, bare_name};
 use super::effects::Effects;
@@ -85,10 +85,11 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
         }
     }
 
-    let drafts = super::attempt(&all, sources, &mut converter.problems);
+    let mut drafts = super::attempt(&all, sources, &mut converter.problems);
     if all.0[0].budget.is_used_up() {
         return Err("the routers, middlewares and services expand to too much: convert them in parts".to_owned());
     }
+    inheritance::opt_out(drafts.values_mut().flat_map(|draft| &mut draft.routes));
     drafts.into_values().flat_map(|draft| draft.routes).for_each(|route| converter.add_route(&route, &all.0[0]));
 
     let Converter { policies, routes, mut problems, closed_policies, sources, .. } = converter;

@@ -1,4 +1,4 @@
-//! Removes the client's copies of the identity headers that other rules of the host set.
+//! Removes the client's copies of the [identity headers](crate::router::identity) that the rule does not set.
 
 use crate::message::header_edits::{HeaderEdits, SharedEdits};
 use crate::pipeline::context::RequestContext;
@@ -20,7 +20,11 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
 impl Policy for RemoveIdentity {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let names = listed(&explainer.entry.foreign_identity);
-        explainer.effect("headers.request", format!("removes {names}, by which other rules of the host name the user"));
+        let mut effect = format!("removes {names}, by which a login of this host may name the user");
+        if !explainer.entry.route.auth_services().is_empty() {
+            effect.push_str("; list such a header in auth.forward.copy_headers, or set it to {header.NAME}");
+        }
+        explainer.effect("headers.request", effect);
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {

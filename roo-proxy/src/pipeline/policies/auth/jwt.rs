@@ -25,9 +25,12 @@ use crate::pipeline::policies::ban::NeedsLogin;
 use crate::pipeline::policies::{Decision, Policy};
 use crate::route::policy::{JwtKeys, decoding_key};
 use crate::router::Entry;
+use crate::router::log_once::LogOnce;
 
 const INVALID_TOKEN: Refusal =
     Refusal { status: StatusCode::UNAUTHORIZED, reason: "auth-failed", message: "the token is not valid" };
+
+const SET_AUDIENCE: &str = "set auth.jwt.audience to the application's audience, or to \"*\" to accept every audience";
 
 /// A remembered token is verified again after this time, which also refreshes keys that are due.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
@@ -37,7 +40,7 @@ const CLOCK_SKEW_SECONDS: u64 = 30;
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings().auth.as_ref()?.jwt.as_ref()?;
-    let validate_aud = !settings.audience.is_empty();
+    let validate_aud = !settings.audience.is_empty() && !settings.accepts_any_audience();
     let mut validation =
         Validation { leeway: CLOCK_SKEW_SECONDS, validate_nbf: true, validate_aud, ..Validation::default() };
     // The library compares a claim only if the token has it.
@@ -57,6 +60,8 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
         keys,
         algorithms: settings.algorithms.iter().filter_map(|name| name.parse().ok()).collect(),
         validation,
+        refuses_audiences: settings.audience.is_empty(),
+        audience_log: LogOnce::default(),
         claims_to_headers: settings.claims_to_headers.clone(),
         hasher: foldhash::fast::RandomState::default(),
     }))
@@ -66,6 +71,9 @@ struct Jwt {
     keys: Keys,
     algorithms: Vec<Algorithm>,
     validation: Validation,
+    /// Without `audience`, a token with `aud` is for another application (RFC 7519, 4.1.3).
+    refuses_audiences: bool,
+    audience_log: LogOnce,
     claims_to_headers: Vec<(String, HeaderName)>,
     hasher: foldhash::fast::RandomState,
 }
@@ -104,6 +112,9 @@ thread_local! {
 impl Policy for Jwt {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         explainer.effect("auth.jwt", "401 without a valid bearer token");
+        if self.refuses_audiences {
+            explainer.effect("auth.jwt.audience", format!("is not set, so a token with aud gets 401; {SET_AUDIENCE}"));
+        }
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
@@ -155,6 +166,13 @@ impl Jwt {
         if self.validation.iss.is_some() && !claims["iss"].is_string() {
             return Err(WRONG_ISSUER);
         }
+        if self.refuses_audiences && !claims["aud"].is_null() {
+            if self.audience_log.is_first() {
+                let aud = &claims["aud"];
+                tracing::warn!(route = %context.entry.origin, %aud, "refused a token that names an audience; {SET_AUDIENCE}");
+            }
+            return Err(WRONG_AUDIENCE);
+        }
         let expires = claims["exp"].as_f64().ok_or(MALFORMED)?;
         let now = now();
         let expires = Duration::try_from_secs_f64(expires).unwrap_or_default();
@@ -196,7 +214,7 @@ impl Jwt {
                 ErrorKind::ExpiredSignature => Rejected::Expired,
                 ErrorKind::ImmatureSignature => Rejected::Invalid("the token is not valid yet"),
                 ErrorKind::InvalidIssuer => WRONG_ISSUER,
-                ErrorKind::InvalidAudience => Rejected::Invalid("the audience is wrong"),
+                ErrorKind::InvalidAudience => WRONG_AUDIENCE,
                 ErrorKind::MissingRequiredClaim(_) => Rejected::Invalid("exp, iss or aud is missing"),
                 _ => MALFORMED,
             });
@@ -227,6 +245,7 @@ impl Jwt {
 }
 
 const MALFORMED: Rejected = Rejected::Invalid("the token is malformed");
+const WRONG_AUDIENCE: Rejected = Rejected::Invalid("the audience is wrong");
 const WRONG_ISSUER: Rejected = Rejected::Invalid("the issuer is wrong");
 
 fn refuse(context: &mut RequestContext<'_>, rejected: Rejected) -> LocalReply {

@@ -37,8 +37,14 @@ impl Search<'_> {
     pub(super) fn check(&self, list: impl FnOnce(&Aliases<'_>) -> Option<usize>) -> BypassedRule {
         self.with_rules(|rules, facts| {
             let index = Some(rules.index()).filter(|index| index.has_guards())?;
-            let guard_check =
-                GuardCheck { index, entry: self.entry, access: &self.files.access, facts, changed: self.changed };
+            let guard_check = GuardCheck {
+                index,
+                entry: self.entry,
+                access: &self.files.access,
+                facts,
+                changed: self.changed,
+                to_standby: true,
+            };
             Some(index.choices[list(&Aliases(self, guard_check))?].members[0].entry.origin.clone())
         })
     }

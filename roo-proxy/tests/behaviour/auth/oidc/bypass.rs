@@ -58,7 +58,8 @@ async fn every_rule_of_a_host_removes_its_identity_headers() {
         headers.map(|(name, value)| seen[name] == value)
     };
     let mut table = roo_proxy::RouteTable::default();
-    table.set_document(&"shop.test:https/public".parse().unwrap(), to.parse().unwrap());
+    let public = json!({"to": to, "auth": "none"}).to_string();
+    table.set_document(&"shop.test:https/public".parse().unwrap(), public.parse().unwrap());
     for (key, rule) in [
         ("shop.test:https", site.rule(json!({"claims_to_headers": mapped}))),
         ("shop.test:8443:https", json!({"to": to, "auth": {"jwt": jwt}}).to_string()),

@@ -28,7 +28,7 @@ fn check(args: &Args, proxy: Proxy, sources: &[Source]) -> Result<(), Failure> {
     variables::escape(&mut import.document);
     let converted =
         Source { path: PathBuf::new(), name: "the converted routes".into(), text: import.document.to_string() };
-    let mut report = route_file::Report::of(&[converted], true);
+    let mut report = route_file::Report::of(&[converted]);
     let mut by_site = Report::of(&import);
     if args.json {
         report.notes.extend(std::mem::take(&mut by_site.general));

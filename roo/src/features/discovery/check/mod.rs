@@ -106,7 +106,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     }
     args.import.refuse()?;
     if sources.iter().any(route_file::is_route_file) {
-        return route_file::print(args, route_file::Report::of(&sources, false));
+        return route_file::print(args, route_file::Report::of(&sources));
     }
 
     let report = Report::of(args, sources)?;

@@ -52,8 +52,8 @@ pub(super) struct Report {
 
 impl Report {
     /// An imported rule has all guards that the original has for its requests, so it may be open below a protected one.
-    pub(super) fn of(sources: &[Source], is_imported: bool) -> Self {
-        check(sources, is_imported)
+    pub(super) fn of(sources: &[Source]) -> Self {
+        check(sources)
             .unwrap_or_else(|errors| Self { errors: errors.lines().map(str::to_owned).collect(), ..Self::default() })
     }
 }
@@ -88,7 +88,7 @@ pub(super) fn print(args: &Args, report: Report) -> Result<(), Failure> {
 }
 
 /// The error has a line for each fault.
-fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
+fn check(sources: &[Source]) -> Result<Report, String> {
     let file = RouteFile::parse(sources)?;
     let request = file.request();
     let DesiredState { routes, policies, .. } =
@@ -122,10 +122,19 @@ fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
         report.routes.push((rule.to_string(), route.urls().collect()));
         rules.push((rule, Some(route)));
     }
+    let keys: Vec<_> = rules.iter().map(|(rule, _)| rule.clone()).collect();
     table.change_rules(rules);
+    for rule in &keys {
+        let Some(inheritance) = table.inheritance(rule) else { continue };
+        let text = format!("{inheritance}; {}", inheritance.opt_out());
+        if table.inheritance_conflict(rule).is_some() {
+            conflicts.push(EntryProblem::new(EntryKind::Route, &rule.to_string(), format!("it {text}")));
+        } else if inheritance.is_protected() {
+            report.notes.insert(format!("route {rule} {text}"));
+        }
+    }
 
     let mut findings = table.access_findings(None);
-    findings.retain(|finding| !(is_imported && finding.is_overlap));
     findings.sort();
     report.warnings.extend(findings.iter().map(|finding| format!("route {}: {}", finding.problem, finding.fix)));
     if sources.iter().any(|source| source.text.contains("<redacted>")) {

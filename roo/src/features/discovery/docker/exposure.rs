@@ -22,7 +22,9 @@ pub(super) fn warnings(granted: &Granted<'_>) -> Vec<Conflict> {
     let mut warnings = Vec::new();
     for (host, rules) in &by_host {
         if rules.iter().any(|desired| desired.route.restricts_access()) {
-            of_rules.extend(table(rules.iter().map(|desired| (&desired.rule, desired.route.clone()))).all_warnings());
+            let table = table(rules.iter().map(|desired| (&desired.rule, desired.route.clone())));
+            of_rules.extend(table.all_warnings());
+            of_rules.extend(rules.iter().filter_map(|desired| closed_by_conflict(&table, &desired.rule)));
             warnings.extend(taken_by_public_rules(rules));
         }
         let parent = host.split_once('.').filter(|(first, _)| *first != "*").map(|(_, parent)| parent);
@@ -55,11 +57,16 @@ fn table<'r>(rules: impl Iterator<Item = (&'r RuleKey, RouteDocument)>) -> Route
     table
 }
 
+fn closed_by_conflict(table: &RouteTable, rule: &RuleKey) -> Option<roo_proxy::RuleWarning> {
+    let conflict = table.inheritance_conflict(rule)?;
+    Some(roo_proxy::RuleFinding::new(rule, format!("is closed, because it {conflict}"), conflict.opt_out()).into())
+}
+
 fn is_public(route: &RouteDocument) -> bool {
     !route.refuses_strangers() && route.settings().auth.is_some()
 }
 
-/// `roo.auth=none` silences the report about an open rule, which only the service of the protected rule may decide.
+/// `roo.auth=none` lifts the protection that a rule would keep, which only the service of the protected rule may decide.
 fn taken_by_public_rules(rules: &[&DesiredRule<'_>]) -> Vec<Conflict> {
     let services: BTreeSet<&str> =
         rules.iter().filter(|desired| is_public(&desired.route)).map(|desired| desired.service).collect();
@@ -76,8 +83,9 @@ fn taken_by_public_rules(rules: &[&DesiredRule<'_>]) -> Vec<Conflict> {
             (&desired.rule, route)
         });
         let table = table(undeclared.chain(protected().map(|desired| (&desired.rule, desired.route.clone()))));
-        let taking: BTreeSet<RuleKey> = table.all_warnings().into_iter().map(|warning| warning.key).collect();
-        warnings.extend(public().filter(|desired| taking.contains(&desired.rule)).map(|desired| {
+        let excluded: BTreeSet<RuleKey> = table.all_warnings().into_iter().map(|warning| warning.key).collect();
+        let takes_requests = |rule: &RuleKey| excluded.contains(rule) || table.inheritance(rule).is_some();
+        warnings.extend(public().filter(|desired| takes_requests(&desired.rule)).map(|desired| {
             desired.conflict(format!(
                 "{}: {} is public, but takes requests that service '{owners}' protects: if that is intended, declare the rule \
                  in the labels of that service, with roo.routes.<name>.to",

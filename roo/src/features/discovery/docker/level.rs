@@ -36,6 +36,11 @@ pub(super) fn withhold_unsupported(
     stored_rules: &StoredRules<'_>,
     lag: &Lag,
 ) {
+    // Below that level, no route from labels inherits.
+    if lag.level < level::LABELS_INHERIT {
+        desired_rules.granted.values_mut().for_each(|desired| desired.route.remove_no_inherit());
+    }
+
     let is_new = |desired: &DesiredRule<'_>| level::needed(&desired.rule, &desired.route) > lag.level;
     let refused: Vec<DesiredRule<'_>> =
         desired_rules.granted.extract_if(.., |_, desired| is_new(desired)).map(|(_, desired)| desired).collect();

@@ -63,7 +63,19 @@ pub(super) async fn validate(
     let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
     api.require_level(prepared.level)?;
     new_users.add(&state, rule, &prepared.route)?;
+    check_inheritance(state.table, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
+}
+
+/// Refuses a route that takes requests from differently protected routes, since it would be closed.
+fn check_inheritance(mut table: RouteTable, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
+    if !table.is_protected(&rule.origin.host) {
+        return Ok(());
+    }
+
+    table.set_document(rule, route.clone());
+    let Some(conflict) = table.inheritance_conflict(rule) else { return Ok(()) };
+    Err(ApiError::bad_request("bad-route", format!("the route {rule} {conflict}")).hint(conflict.opt_out()))
 }
 
 /// The stored value that a write of `text` replaces, or nothing. It is the newest one if its secrets are to be kept.

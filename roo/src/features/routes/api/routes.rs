@@ -33,15 +33,16 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
     // The dashboard's built-in route is not the stored one, and has a secret in a header.
     let served = state.table.document(&rule).filter(|_| state.reserved(&rule).is_none());
     let effective = || served.map(|route| secrets::redacted(value::document(route)));
+    let policies = state.policies_of(&rule).into_iter().map(keys::policy);
+    let inherited = state.table.inheritance(&rule).into_iter().flat_map(|inheritance| {
+        state.named_by(&inheritance.from).iter().map(keys::policy).chain([keys::rule(&inheritance.from)])
+    });
+    let may_read_sources = policies.chain(inherited).all(|source| rights.may_read(source.as_str()));
     Ok(Json(RouteDetails {
         summary: state.row(&key, stored),
         key: key.to_string(),
         route: stored.route().map(|route| secrets::redacted(value::document(route))),
-        effective: state
-            .policies_of(&rule)
-            .iter()
-            .all(|name| rights.may_read(keys::policy(name).as_str()))
-            .then(effective),
+        effective: may_read_sources.then(effective),
         warnings: state.warnings(&rule, |key| rights.may_read(key.as_str())).await,
     }))
 }

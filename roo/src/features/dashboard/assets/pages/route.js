@@ -150,10 +150,10 @@ function instanceTable(route, { state, instances }) {
 }
 
 /** The settings in effect, with named policies merged in. @param {Api.RouteDetails} route */
-function settings({ route, effective, policies = [], host_policies: covering = [] }) {
+function settings({ route, effective, policies = [], host_policies: covering = [], inherited }) {
   const own = new Map(flatten(route));
   const fields = flatten(effective ?? route).filter(([name]) => !["to", "source", "policies"].includes(name));
-  if (!fields.length && !policies.length && !covering.length) {
+  if (!fields.length && !policies.length && !covering.length && !inherited) {
     return empty("Defaults only", "A route can have health checks, rate limits, authentication and more.");
   }
   /** @type {[string, import("../lib/dom.js").Child][]} */
@@ -162,7 +162,16 @@ function settings({ route, effective, policies = [], host_policies: covering = [
     [h("span.mono", value), own.get(name) !== value && [" ", tag("inherited")]],
   ]);
   const tags = (/** @type {string[]} */ names) => names.length > 0 && names.map((name) => [tag(name), " "]);
-  return facts([["Named policies", tags(policies)], ["Policies for this host", tags(covering)], ...rows]);
+  const source = inherited && [
+    h("a.mono", { href: href("routes", inherited.from) }, inherited.from),
+    inherited.redirects ? ": this route redirects to HTTPS" : `: ${inherited.fields.join(", ")}`,
+  ];
+  return facts([
+    ["Protection from", source],
+    ["Named policies", tags(policies)],
+    ["Policies for this host", tags(covering)],
+    ...rows,
+  ]);
 }
 
 /** @param {string} rule */

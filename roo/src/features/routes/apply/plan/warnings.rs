@@ -83,9 +83,7 @@ impl Planner<'_> {
             let count = checked.entry(&rule.origin.host).or_default();
             *count += 1;
             if *count <= RULES_CHECKED_PER_HOST && warnings.len() < WARNINGS_MAX {
-                let mut of_host = state.findings_of_host(rule);
-                // An import orders its overlapping rules as the proxy that it comes from.
-                of_host.retain(|finding| !(self.input.request.is_imported && finding.is_overlap));
+                let of_host = state.findings_of_host(rule);
                 warnings.extend(state.warnings_with(rule, &of_host, |key| self.input.caller.may_read(key)));
             }
         }

@@ -28,7 +28,7 @@ pub(super) struct AuthFlags {
     /// Read the OpenID Connect client's secret from this file
     #[arg(long, value_name = "FILE", conflicts_with = "oidc-client-secret")]
     oidc_client_secret_file: Option<PathBuf>,
-    /// Declare the route public, to silence the warning about an open path below a protected one
+    /// Declare the route public, so that it does not keep the protection of a wider route
     #[arg(long)]
     no_auth: bool,
 }

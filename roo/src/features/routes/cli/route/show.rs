@@ -33,7 +33,7 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
         let rule = if route.rule.is_empty() { &route.origin } else { &route.rule };
         let value = stored.get(&format!("{ROUTE_PREFIX}{rule}")).filter(|_| route.to.is_some());
         let document = value.and_then(|value| Document::parse(&entry::decoded(value))).unwrap_or_default();
-        let protections = protections(&document, &route.host_policies);
+        let protections = protections(&document, route);
 
         // What `--json` adds to the node's response.
         json["rule"] = json!(rule);
@@ -76,14 +76,12 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
     let (status, served) =
         client.request(Method::GET, &format!("/roo/v1/routes/{}", escape(&rule.to_string())), Bytes::new()).await?;
     // Nodes of earlier releases lack this endpoint.
-    let (paused, error, host_policies) = match status.status {
-        StatusCode::OK => {
-            let RouteDetails { summary, .. } = client::parse(&served)?;
-            (summary.paused, summary.error, summary.host_policies)
-        }
-        _ => (None, RouteDocument::parse(&value).err().map(|error| error.to_string()), Vec::new()),
+    let summary = match status.status {
+        StatusCode::OK => client::parse::<RouteDetails>(&served)?.summary,
+        _ => routes::Route { error: RouteDocument::parse(&value).err().map(|it| it.to_string()), ..Default::default() },
     };
-    let protections = protections(&document, &host_policies);
+    let protections = protections(&document, &summary);
+    let routes::Route { paused, error, inherited, .. } = summary;
     let name = rule.to_string();
     let status = find(client, &name).await?.body.into_iter().find(|row| row.rule == name).and_then(|row| row.status);
 
@@ -98,7 +96,7 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
         output::json(&json!({
             "origin": origin, "path": path, "name": name, "paused": paused, "key": key, "source": source,
             "revision": revision, "lease": lease, "error": error, "protection": protections,
-            "status": status, "route": document.json,
+            "inherited": inherited, "status": status, "route": document.json,
         }));
     } else {
         let named =
@@ -106,7 +104,11 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
         let head = named(&["origin", "path", "name"], cells![origin, path, name]);
         // The status has it as its cause.
         let error = error.filter(|_| status.is_none());
-        let tail = named(&["source", "key", "revision", "lease", "error"], cells![source, key, revision, lease, error]);
+        let inherited = inherited.as_ref().map(describe_inherited);
+        let tail = named(
+            &["inherited", "source", "key", "revision", "lease", "error"],
+            cells![inherited, source, key, revision, lease, error],
+        );
         let status = status.map(|it| named(&["status", "cause", "fix"], cells![it.state, it.cause, it.fix]));
         let mut lines = [head, settings(&document, &protections), tail, status.unwrap_or_default()].concat();
         lines.retain(|(_, text)| !text.is_empty());
@@ -120,12 +122,22 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
     Ok(())
 }
 
-/// Those of the route, and the policies that cover it by their `hosts`.
-fn protections(document: &Document, host_policies: &[String]) -> Vec<String> {
+/// Those of the route, the policies that cover it by their `hosts`, and the route whose protection it keeps.
+fn protections(document: &Document, route: &routes::Route) -> Vec<String> {
     let mut all = document.protections();
-    let covering = host_policies.iter().map(|name| format!("policy:{name}"));
+    let covering = route.host_policies.iter().map(|name| format!("policy:{name}"));
     all.extend(covering.filter(|name| !all.contains(name)).collect::<Vec<_>>());
+    all.extend(route.inherited.iter().map(|inherited| format!("from:{}", inherited.from)));
     all
+}
+
+fn describe_inherited(inherited: &routes::InheritedProtection) -> String {
+    let routes::InheritedProtection { from, fields, redirects } = inherited;
+    if *redirects {
+        format!("redirects to HTTPS, because {from} is protected")
+    } else {
+        format!("{} from {from}, whose requests it takes", fields.join(", "))
+    }
 }
 
 fn settings(document: &Document, protections: &[String]) -> Vec<(String, String)> {
