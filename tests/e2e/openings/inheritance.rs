@@ -29,6 +29,10 @@ async fn a_new_path_keeps_the_password_unless_the_protections_differ() -> Result
     }
     assert_eq!(node.api.status().await?["route_warnings"], json!([]));
 
+    let public = json!({ "routes": { "http://app.test/api": { "to": url, "auth": "none" } }, "adopt": true });
+    let answer = node.api.call_with(Method::POST, "/roo/v1/apply", &[], public.to_string()).await?;
+    ensure!(answer.text().contains("protection-lost"), "{}", answer.text());
+
     let posts = json!({ "to": url, "match": { "methods": "POST" }, "allow_clients": [LAN] }).to_string();
     let answer = node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:app.test:http/;posts", posts).await?;
     ensure!(answer.status == 200 && answer.text().contains("so it answers 503"), "{}", answer.text());

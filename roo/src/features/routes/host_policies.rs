@@ -47,7 +47,7 @@ impl fmt::Display for Effect {
     }
 }
 
-/// Compares two tables, for those of `rules` that a policy with `hosts` covers in either.
+/// Compares two tables, for those of `rules` that a policy with `hosts` covers in either, or that inherit a protection.
 pub(crate) fn effects(
     before: &RouteTable,
     after: &RouteTable,
@@ -55,6 +55,7 @@ pub(crate) fn effects(
 ) -> Vec<(RuleKey, Effect)> {
     let has_policy = |table: &RouteTable, rule: &RuleKey| {
         !(table.host_policies(rule).is_empty() && table.exceptions(rule).is_empty())
+            || table.inheritance(rule).is_some_and(roo_proxy::Inheritance::is_protected)
     };
     let covered = rules.filter(|rule| has_policy(before, rule) || has_policy(after, rule));
     let of_rule = |rule: RuleKey| {

@@ -92,17 +92,24 @@ impl Planner<'_> {
         self.draft.losses.extend(of_numbered.into_values().flatten());
     }
 
-    /// A policy with `hosts` also changes routes that the set does not list. The table must be complete.
-    pub(super) fn add_losses_of_host_policies(&mut self, closed_on_purpose: &BTreeSet<RuleKey>) {
+    /// A policy with `hosts` also changes routes that the set does not list, and so does a route whose protection other
+    /// routes inherit. The table must be complete.
+    pub(super) fn add_losses_of_host_policies(&mut self, changed: &[RuleKey], closed_on_purpose: &BTreeSet<RuleKey>) {
         let before = &self.before.table;
         let state = &self.after.state;
-        if before.policies_with_hosts().chain(state.table.policies_with_hosts()).next().is_none() {
-            return;
-        }
+        let rules: Vec<RuleKey> =
+            if before.policies_with_hosts().chain(state.table.policies_with_hosts()).next().is_some() {
+                state.rules().collect()
+            } else {
+                let hosts = changed.iter().map(|rule| &rule.origin.host).filter(|host| before.is_protected(host));
+                let prefixes: BTreeSet<String> = hosts.map(|host| format!("{host}:")).collect();
+                let stored = prefixes.iter().flat_map(|prefix| state.under(prefix));
+                stored.filter_map(|(key, _)| keys::rule_of(key.as_str())).collect()
+            };
 
         let is_shown =
             |rule: &RuleKey| self.input.caller.may_read(&keys::rule(rule)) && !closed_on_purpose.contains(rule);
-        let effects = host_policies::effects(before, &state.table, state.rules().filter(is_shown));
+        let effects = host_policies::effects(before, &state.table, rules.into_iter().filter(is_shown));
         let losses = effects.into_iter().map(|(rule, effect)| EntryLoss::Route(rule, effect));
         let new: Vec<_> = losses.filter(|loss| !self.draft.losses.contains(loss)).collect();
         self.draft.losses.extend(new);

@@ -144,7 +144,7 @@ impl Planner<'_> {
         self.after.state.table.change_rules(changed_rules);
         self.check_inheritance(&changed_keys)?;
 
-        self.add_losses_of_host_policies(&closed_on_purpose);
+        self.add_losses_of_host_policies(&changed_keys, &closed_on_purpose);
         let warnings = self.warnings(&changed_keys);
         let Draft { steps, unchanged, level, losses, .. } = self.draft;
         Ok(Plan { steps, unchanged, losses, warnings, level, state: self.after.state, table_before: self.before.table })
