@@ -139,6 +139,7 @@ declare namespace Api {
     source?: string;
     policies?: string[];
     host_policies?: string[];
+    inherited?: { from: string; fields: string[]; redirects: boolean };
     protected?: boolean;
     paused?: { target: string; by: string; since: string } | null;
     error?: string;
