@@ -90,13 +90,20 @@ async fn every_spelling_of_a_file_gives_the_same_routes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn check_warns_of_an_open_path_and_notes_a_missing_policy() -> Result<()> {
+async fn check_warns_of_an_open_canary_and_notes_an_inherited_password_and_a_missing_policy() -> Result<()> {
     let context = Context::new();
     let roo = Cli::offline(&context);
     let file = format!(
         "routes:\n  a.test: {{to: 127.0.0.1:9, auth: {{basic: '{ANN}'}}}}\n  a.test/api: 127.0.0.1:9\n  b.test: {{policies: staff}}"
     );
-    contains(&roo.pipe(&file, "check -", 0).await?, &["warning: route a.test:https/api/", "note: the policy `staff`"])?;
+    contains(
+        &roo.pipe(&file, "check -", 0).await?,
+        &["note: route a.test:https/api/ keeps", "note: the policy `staff`"],
+    )?;
+    roo.pipe(&file, "check - --strict", 0).await?;
+
+    let file = format!("{file}\n  a.test/;canary: {{to: 127.0.0.1:9, weight: 5}}");
+    contains(&roo.pipe(&file, "check -", 0).await?, &["warning: route a.test:https/;canary gets no requests"])?;
     roo.pipe(&file, "check - --strict", 1).await.map(drop)
 }
 
