@@ -25,7 +25,7 @@ pub(super) fn service(name: &str, lines: &[&str]) -> Description {
     Description { name: name.to_owned(), service_labels, ..Description::default() }
 }
 
-/// The routes as `rule field=value…`, and all problems.
+/// The routes as `rule field=value…`, and all problems. It leaves out `no_inherit`, which has a test of its own.
 pub(super) fn routes(mut services: Vec<Description>) -> (Vec<String>, Vec<String>) {
     // A router that names no entry point is served on `admin` too, so it exists only where it is used.
     let mut labels = services.iter().flat_map(|service| &service.service_labels);
@@ -39,8 +39,8 @@ pub(super) fn routes(mut services: Vec<Description>) -> (Vec<String>, Vec<String
     let (services, more) = read_labels(services);
     problems.extend(more);
     let line = |route: &crate::LabelRoute| {
-        let settings =
-            route.settings.iter().map(|one| format!(" {}={}", one.field, one.value.reveal()).replace('"', ""));
+        let settings = route.settings.iter().filter(|one| one.field != "no_inherit");
+        let settings = settings.map(|one| format!(" {}={}", one.field, one.value.reveal()).replace('"', ""));
         route.rule() + &settings.collect::<String>()
     };
     let routes = services.iter().flat_map(|service| &service.routes).map(line).collect();
@@ -396,11 +396,14 @@ fn a_route_that_is_open_in_the_other_proxy_does_not_inherit() {
     let lan = with_variables("lan", &["NETWORK_ACCESS=internal"]);
     let hook = with_variables("hook", &["VIRTUAL_PATH=/hook"]);
 
-    let (routes, _) = routes(vec![service("web", &[&SITE[..], &lines].concat()), api, lan, hook]);
-    let opted_out = routes.iter().filter_map(|route| route.strip_suffix(" no_inherit=true"));
-    let mut opted_out = Vec::from_iter(opted_out);
+    let sources = LabelSources { traefik: true, nginx_proxy: true, ..LabelSources::default() };
+    let web = service("web", &[&SITE[..], &lines].concat());
+    let (services, _) = super::read_labels(vec![web, api, lan, hook], &sources);
+    let routes = services.iter().flat_map(|service| &service.routes);
+    let opted_out = routes.filter(|route| route.settings.iter().any(|setting| setting.field == "no_inherit"));
+    let mut opted_out = Vec::from_iter(opted_out.map(crate::LabelRoute::rule));
     opted_out.sort_unstable();
-    assert_eq!(opted_out, ["http://a.example", "https://a.example/api/", "https://c.example/hook/"], "{routes:?}");
+    assert_eq!(opted_out, ["http://a.example", "https://a.example/api/", "https://c.example/hook/"]);
 }
 
 #[test]
