@@ -60,7 +60,7 @@ async fn no_spelling_avoids_a_rule_that_responds_itself() {
 #[tokio::test]
 async fn with_clean_paths_conditions_test_the_cleaned_path_and_guards_still_hold() {
     let (bench, web, api) = (Bench::start(), Upstream::echo("web").await, Upstream::echo("api").await);
-    let rewrite = json!({"match": {"regex": "^/@v1/"}, "rewrite": {"from": "^/@v1/", "to": "/"}});
+    let rewrite = json!({"match": {"regex": "^/@v1/"}, "rewrite": {"from": "^/@v1/", "to": "/"}, "auth": "none"});
     for is_on in [false, true] {
         bench.only_routes(&[
             ("shop.test:http/;1", to(&api, json!({"match": {"prefix": "/api"}})).to_string()),
