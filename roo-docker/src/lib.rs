@@ -55,7 +55,7 @@ mod watch;
 pub use boolean::parse_bool;
 pub use bootstrap::{BootstrapWait, check_bootstrap, confirm_bootstrap};
 pub use engine::model::Endpoint;
-pub use engine::published::{Publication, Relay, RelayKind};
+pub use engine::published::{Publication, Relay, RelayKind, possible_relays};
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
 pub use installation::{TaskCommands, container_root, task_commands};

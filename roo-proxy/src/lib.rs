@@ -78,6 +78,7 @@ pub use control::{Control, Stats};
 pub use ipnet::IpNet;
 pub use message::static_replies::{Replies, Reply};
 pub use message::trace::TraceContext;
+pub use net::client_address::is_private_address;
 pub use net::descriptors::reserve_descriptors_from;
 pub use net::keepalive::set_client_keepalive;
 pub use net::listener::{BindError, Listeners, ListeningSocket};

@@ -56,13 +56,12 @@ async fn check_hidden_visitors(stock: &Engine, prepared: &Engine) -> Result<()> 
     ensure!(report.contains("ok       ingress"), "{report}");
 
     let private = "--allow-client 172.16.0.0/12 --allow-client fc00::/7";
-    let printed = roo(stock, &format!("route add http://lan.test --respond hello {private}")).await?;
-    ensure!(printed.contains("Docker gives every IPv6 client the address 172."), "{printed}");
-    expect_status(prepared, stock, "200").await?;
+    roo(stock, &format!("route add http://lan.test --respond hello {private}")).await?;
+    expect_status(prepared, stock, "403").await?;
     expect_status(stock, prepared, "403").await?;
 
-    let status = roo(prepared, "status").await?;
-    ensure!(status.matches("strangers pass `allow_clients` on route lan.test:http").count() == 1, "{status}");
+    let report = roo(prepared, "doctor --skip dns").await?;
+    ensure!(report.contains("Docker gives every IPv6 client the address 172."), "{report}");
     Ok(())
 }
 

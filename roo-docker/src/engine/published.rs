@@ -1,7 +1,6 @@
 //! The ports that reach this container from outside, and those on which Docker hides the clients' addresses.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
 
 use ipnet::IpNet;
 use serde_json::Value;
@@ -9,8 +8,6 @@ use serde_json::Value;
 use super::{Engine, EngineError, SERVICE_NAME};
 use crate::subnets;
 
-/// Leaves time for the other calls of [`crate::own_ports`].
-const INFO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Depending on its release and its operating system, Docker Desktop connects from here or from the container's gateway.
 const DESKTOP_HOST: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 65, 1));
 
@@ -44,6 +41,14 @@ pub enum RelayKind {
     Rootless,
     /// Docker Desktop's virtual machine, which hides all clients.
     Desktop,
+    /// OrbStack's virtual machine, which hides all clients.
+    OrbStack,
+}
+
+/// The addresses from which a relay may connect to this container, as far as they are known without asking Docker.
+#[must_use]
+pub fn possible_relays() -> Vec<IpNet> {
+    subnets::default_gateway().into_iter().chain([DESKTOP_HOST]).map(IpNet::from).collect()
 }
 
 impl Publication {
@@ -75,6 +80,12 @@ impl Publication {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.relays.iter().all(|relay| !relay.targets.is_empty())
+    }
+
+    /// The TCP ports of the container that are published, but to which no relay forwards.
+    pub fn direct_tcp_ports(&self) -> impl Iterator<Item = u16> {
+        let is_relayed = |port: u16| self.relays.iter().any(|relay| relay.includes(port, "tcp"));
+        tcp_ports(&self.targets).filter(move |port| !is_relayed(*port))
     }
 
     /// The relays that hide the clients of some ports.
@@ -111,7 +122,7 @@ impl Relay {
 
     /// The TCP ports of the container that it forwards to.
     pub fn tcp_ports(&self) -> impl Iterator<Item = u16> {
-        self.targets.iter().filter_map(|target| target.strip_suffix("/tcp")?.parse().ok())
+        tcp_ports(&self.targets)
     }
 }
 
@@ -139,8 +150,8 @@ impl Engine {
         }))
     }
 
-    /// Decides on which ports Docker hides the clients: those in the routing mesh, all ports of a rootless engine or of Docker
-    /// Desktop, and those that are published on IPv6 while the container has no IPv6.
+    /// Decides on which ports Docker hides the clients: those in the routing mesh, all ports of a rootless engine, Docker Desktop
+    /// or OrbStack, and those that are published on IPv6 while the container has no IPv6.
     async fn relays(&self, container: &Value, service: Option<&str>) -> Result<Vec<Relay>, EngineError> {
         let mut relays = Vec::new();
         if let Some(service) = service {
@@ -151,7 +162,7 @@ impl Engine {
         let targets = public_targets(container, |_| true);
         let Some(gateway) = subnets::default_gateway().filter(|_| !targets.is_empty()) else { return Ok(relays) };
 
-        if let Some(kind) = self.port_forwarding().await {
+        if let Some(kind) = self.port_forwarding().await? {
             let sources = [Some(gateway), (kind == RelayKind::Desktop).then_some(DESKTOP_HOST)].into_iter().flatten();
             relays.extend(sources.map(|source| Relay { kind, source: source.into(), targets: targets.clone() }));
             return Ok(relays);
@@ -164,19 +175,21 @@ impl Engine {
         Ok(relays)
     }
 
-    /// The relay in front of all ports of this engine. `None` also if the call fails, since a socket proxy may refuse it.
-    async fn port_forwarding(&self) -> Option<RelayKind> {
-        let info: Value =
-            tokio::time::timeout(INFO_TIMEOUT, self.get("describe the engine", "/info")).await.ok()?.ok()?;
+    /// The relay in front of all ports of this engine. `None` also if a socket proxy forbids the call.
+    async fn port_forwarding(&self) -> Result<Option<RelayKind>, EngineError> {
+        let info: Value = match self.get("describe the engine", "/info").await {
+            Err(EngineError::Refused { status: 400..500, .. }) => return Ok(None),
+            info => info?,
+        };
         let is_rootless = items(&info["SecurityOptions"]).any(|option| option == "name=rootless");
         // Rootless Podman forwards from other addresses than the gateway's, and Docker's fixes do not apply to it.
         let is_podman = info.get("BuildahVersion").is_some();
 
-        if info["OperatingSystem"].as_str().is_some_and(|name| name.starts_with("Docker Desktop")) {
-            Some(RelayKind::Desktop)
-        } else {
-            (is_rootless && !is_podman).then_some(RelayKind::Rootless)
-        }
+        Ok(match info["OperatingSystem"].as_str().unwrap_or_default() {
+            name if name.starts_with("Docker Desktop") => Some(RelayKind::Desktop),
+            name if name.starts_with("OrbStack") => Some(RelayKind::OrbStack),
+            _ => (is_rootless && !is_podman).then_some(RelayKind::Rootless),
+        })
     }
 
     async fn routing_mesh(&self, container: &Value, service: &str) -> Result<Option<Relay>, EngineError> {
@@ -227,6 +240,10 @@ fn public_targets(container: &Value, selected: fn(&IpAddr) -> bool) -> Vec<Strin
     };
     let ports = entries(&container["NetworkSettings"]["Ports"]);
     ports.filter(|(_, bindings)| items(bindings).any(is_public)).map(|(target, _)| target.clone()).collect()
+}
+
+fn tcp_ports(targets: &[String]) -> impl Iterator<Item = u16> {
+    targets.iter().filter_map(|target| target.strip_suffix("/tcp")?.parse().ok())
 }
 
 fn has_target(targets: &[String], port: u16, protocol: &str) -> bool {

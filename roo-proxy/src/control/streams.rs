@@ -61,7 +61,8 @@ impl Control {
         } else {
             routes.find_stream((transport, port), name.as_ref())?
         };
-        let (client, rules) = (client.map(|ip| ip.to_canonical()), ClientRule::all_of(&entry.route));
+        let client = client.map(|ip| self.0.admission.client(ip));
+        let rules = ClientRule::all_of(&entry.route);
         let by_rules = rules.iter().find_map(|rule| rule.explain(&self.0.admission, client).1);
         Some(StreamExplanation {
             forwarding: forwarding(&self.0, entry).await,

@@ -96,6 +96,7 @@ fn follow_route(worker: &Worker, entry: &Entry, client: IpAddr) -> Result<Option
     let Some(key) = entry.key.as_ref().filter(|_| is_replaced(worker, entry)) else { return Ok(None) };
     let successor = worker.shared.routes.load().entry(key).cloned().ok_or(Failure::NoUpstream)?;
     let (old, new) = (&entry.route, &successor.route);
+    let client = worker.shared.admission.client(client);
     let is_admitted = new.stream_refusal(Some(client)).is_none()
         && ClientRule::all_of(new).iter().all(|rule| rule.refusal(&worker.shared.admission, client).is_none())
         && (new.terminates_tls(), &new.client_tls) == (old.terminates_tls(), &old.client_tls);

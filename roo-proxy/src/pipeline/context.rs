@@ -15,6 +15,7 @@ use crate::forward::RequestEdits;
 use crate::message::failure::{Failure, Refusal};
 use crate::message::local_reply::{self, Form};
 use crate::message::request_id::RequestId;
+use crate::net::client_address::ClientAddress;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::client_counts::ClientPermit;
@@ -68,7 +69,12 @@ impl RequestContext<'_> {
 impl RequestContext<'_> {
     /// The address of the client, behind any trusted proxies.
     pub(super) fn client_ip(&self) -> IpAddr {
-        self.client.forwarded_ip(self.request).unwrap_or_else(|| self.client.peer.ends.source.ip())
+        self.client.ip(self.request)
+    }
+
+    /// The same for address lists.
+    pub(super) fn client_address(&self) -> ClientAddress {
+        self.client.address(self.request)
     }
 
     /// The values of a request header, with the edits of earlier policies.

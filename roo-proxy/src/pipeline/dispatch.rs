@@ -39,8 +39,18 @@ const FROM_A_PAGE: Refusal = Refusal {
     message: "a web page may not call the dispatch listener; a proxy in front of it must set Via",
 };
 
+const OUTSIDER: Refusal = Refusal {
+    status: StatusCode::FORBIDDEN,
+    reason: "client-denied",
+    message: "the dispatch listener refuses public addresses and Docker's relays; give the service a route",
+};
+
 #[inline(never)]
 pub(super) fn route(client: &Client, request: &Request<'_>) -> Result<RouteAction, Failure> {
+    if !client.worker.shared.admission.may_dispatch(&client.peer.ends) {
+        return Err(Failure::Policy(&OUTSIDER));
+    }
+
     let target = Target::of(request, &client.recent)?;
     if client.peer.ends.destination.ip().to_canonical().is_loopback()
         && browser::is_from_foreign_page(request, &target.field)

@@ -10,6 +10,7 @@ use super::policies;
 pub(crate) use super::policies::explain_lookup;
 use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
+use crate::net::client_address::{ClientAddress, relay_rule};
 use crate::route::policy::{HealthProbe, duration_text};
 use crate::router::Entry;
 use crate::router::admitted_by::AdmittedBy;
@@ -62,7 +63,7 @@ pub(crate) struct Explainer<'a> {
     pub(super) request: &'a Request<'a>,
     pub(super) url: &'a Url<'a>,
     /// `None` if it is not known.
-    pub(super) client: Option<IpAddr>,
+    pub(super) client: Option<ClientAddress>,
     pub(crate) effects: Vec<PolicyEffect>,
     response_effects: Vec<PolicyEffect>,
     pub(crate) reply: Option<PolicyReply>,
@@ -83,12 +84,15 @@ impl<'a> Explainer<'a> {
             admission: &shared.admission,
             request,
             url,
-            client: client.map(|client| client.to_canonical()),
+            client: client.map(|ip| shared.admission.client(ip)),
             effects: Vec::new(),
             response_effects: Vec::new(),
             reply: None,
             forwarded: Ok(Some(url.target.to_owned())),
         };
+        if let Some(relay) = explainer.client.filter(|client| client.is_relay) {
+            explainer.effect("client", relay_rule(relay.ip, "an allow list, `match.clients` or `except`"));
+        }
         for policy in policies::of(entry, &shared.config).into_iter().flatten() {
             policy.explain(&mut explainer);
         }

@@ -362,7 +362,7 @@ fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> Result<Optio
     if let Some(entry) = super::policies::endpoint_rule(rules, request) {
         return Ok(Some(entry));
     }
-    let address = || Some(client.forwarded_ip(request).unwrap_or_else(|| client.peer.ends.source.ip()));
+    let address = || Some(client.address(request));
     let facts = MatchInput::new(request, &address);
     rules.index().select(&facts)?.map(|choice| choice.pick(&facts).cloned().ok_or(Failure::NoUpstream)).transpose()
 }

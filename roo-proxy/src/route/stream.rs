@@ -1,7 +1,6 @@
 //! TCP and UDP routes: their keys, their destinations, and the fields that they may have.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use serde_json::Value;
 
@@ -207,19 +206,5 @@ impl Route {
     /// Whether it is a TCP route that ends TLS with Roo's certificates.
     pub fn terminates_tls(&self) -> bool {
         self.settings().stream.is_some_and(|stream| stream.terminate_tls)
-    }
-
-    /// Why a TCP or UDP route refuses a client. The client lists are skipped if its address is not known.
-    pub(crate) fn stream_refusal(&self, client: Option<IpAddr>) -> Option<&'static str> {
-        let settings = self.settings();
-        let is_in = |list: &[ipnet::IpNet]| client.is_some_and(|ip| list.iter().any(|net| net.contains(&ip)));
-        let is_unlisted = client.is_some() && settings.allow_clients.as_ref().is_some_and(|allow| !is_in(allow));
-        if settings.closed.is_some() {
-            Some("route-not-understood")
-        } else if is_unlisted || is_in(&settings.deny_clients) {
-            Some("client-denied")
-        } else {
-            settings.maintenance.as_ref().filter(|pause| !is_in(&pause.allow_clients)).map(|_| "maintenance")
-        }
     }
 }

@@ -184,7 +184,14 @@ impl Choice {
         path: &str,
         compare: PathComparison,
     ) -> Result<(), Mismatch<'a>> {
-        self.conditions().map_or(Ok(()), |conditions| conditions::test(conditions, facts, path, compare))
+        let Some(conditions) = self.conditions() else { return Ok(()) };
+        let tested = conditions::test(conditions, facts, path, compare);
+
+        // In a rule that answers 403 to `clients: 172.16.0.0/12`, the list denies, so it includes a relay in that network.
+        let is_denied_relay = matches!(tested, Err(Mismatch::Relay(_) | Mismatch::Not | Mismatch::Any))
+            && self.members[0].entry.is_block()
+            && conditions::hold_for_plain_address(conditions, facts, path, compare);
+        if is_denied_relay { Ok(()) } else { tested }
     }
 
     /// The path that its conditions test in place of the canonical one.
@@ -244,7 +251,7 @@ impl Choice {
             .map(|member| member.entry.route.settings())
             .any(|own| own.sticky.is_some() || own.hash_by.is_some());
         let place = match has_sessions.then(facts.client).flatten() {
-            Some(client) => self.place_of(client),
+            Some(client) => self.place_of(client.ip),
             None => self.ring.turn(shares(&self.members), turn),
         };
         place.map(|place| &self.members[place].entry)

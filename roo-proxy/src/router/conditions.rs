@@ -9,6 +9,7 @@ use percent_encoding::percent_decode;
 use super::spelling::{TargetScan, below, folded};
 use crate::codec::{Request, items};
 use crate::message::cors::preflight_method;
+use crate::net::client_address::{ClientAddress, Grant, relay_rule};
 use crate::route::policy::{Exceptions, Match, ValueMatch};
 
 /// The parts of a request that the conditions of a rule can test.
@@ -18,12 +19,12 @@ pub(crate) struct MatchInput<'a> {
     method: &'a [u8],
     pub(super) target: TargetScan<'a>,
     /// The client's address behind any trusted proxies. Few rules ask for it.
-    pub(super) client: &'a dyn Fn() -> Option<IpAddr>,
+    pub(super) client: &'a dyn Fn() -> Option<ClientAddress>,
 }
 
 impl<'a> MatchInput<'a> {
     #[inline]
-    pub(crate) fn new(request: &'a Request<'a>, client: &'a dyn Fn() -> Option<IpAddr>) -> MatchInput<'a> {
+    pub(crate) fn new(request: &'a Request<'a>, client: &'a dyn Fn() -> Option<ClientAddress>) -> MatchInput<'a> {
         MatchInput { request, method: request.method.as_bytes(), target: TargetScan::new(&request.path), client }
     }
 
@@ -102,6 +103,8 @@ pub(crate) enum Mismatch<'a> {
     Header(&'a str, &'a ValueMatch),
     Query(&'a str, &'a ValueMatch),
     Client,
+    /// The client is the relay at this address, which the list does not name.
+    Relay(IpAddr),
     Not,
     Any,
 }
@@ -129,9 +132,11 @@ pub(super) fn test<'a>(
         return Err(Mismatch::Query(name, wanted));
     }
 
-    let is_listed = |client: IpAddr| clients.iter().any(|network| network.contains(&client.to_canonical()));
-    if !clients.is_empty() && !(facts.client)().is_some_and(is_listed) {
-        return Err(Mismatch::Client);
+    if !clients.is_empty() {
+        let client = (facts.client)().ok_or(Mismatch::Client)?;
+        if !client.is_in(Grant::MatchClients, clients) {
+            return Err(if client.is_relay { Mismatch::Relay(client.ip) } else { Mismatch::Client });
+        }
     }
 
     let negated = match compare {
@@ -146,6 +151,18 @@ pub(super) fn test<'a>(
         return Err(Mismatch::Any);
     }
     all.iter().try_for_each(|inner| test(inner, facts, path, compare))
+}
+
+/// Whether the conditions hold for a relay's address when it counts like any other address.
+pub(super) fn hold_for_plain_address(
+    conditions: &Match,
+    facts: &MatchInput<'_>,
+    path: &str,
+    compare: PathComparison,
+) -> bool {
+    let Some(relay) = (facts.client)().filter(|client| client.is_relay) else { return false };
+    let client = || Some(ClientAddress { is_relay: false, ..relay });
+    test(conditions, &MatchInput { client: &client, ..*facts }, path, compare).is_ok()
 }
 
 pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool) -> Result<(), Mismatch<'a>> {
@@ -221,6 +238,7 @@ impl fmt::Display for Mismatch<'_> {
             Mismatch::Header(name, wanted) => write!(f, "the header {name} {}", fault(wanted)),
             Mismatch::Query(name, wanted) => write!(f, "the query parameter {name} {}", fault(wanted)),
             Mismatch::Client => f.write_str("the client address is not in match.clients"),
+            Mismatch::Relay(ip) => f.write_str(&relay_rule(*ip, "match.clients")),
             Mismatch::Not => f.write_str("a condition of match.not holds"),
             Mismatch::Any => f.write_str("no alternative of match.any holds"),
         }

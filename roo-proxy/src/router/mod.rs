@@ -7,6 +7,7 @@ mod catch_all;
 pub(crate) mod choice;
 pub(crate) mod client_counts;
 mod client_findings;
+mod client_lists;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;

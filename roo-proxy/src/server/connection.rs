@@ -1,13 +1,12 @@
 //! One client connection, from accept to close.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use ipnet::IpNet;
 use socket2::SockRef;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -38,7 +37,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: ConnectionPermit, mut so
     let mut ends = Ends::new(peer, local);
     open.is_dispatch = worker.shared.dispatch.has_accepted(local);
     open.listener = worker.shared.listener_at(open.scheme, local.port());
-    let is_proxied = !open.is_dispatch && contains(&worker.shared.config.proxy_protocol_from, ends.source.ip());
+    let is_proxied = !open.is_dispatch && worker.shared.sends_proxy_header(ends.source.ip());
     if is_proxied {
         let answers_checks = open.scheme == Scheme::Http;
         match boxed(|| read_proxy_header(&worker, &mut socket, ends, answers_checks)).await {
@@ -88,10 +87,6 @@ pub(super) async fn read_proxy_header(
     };
     worker.shared.events.tell(Event::ProxyHeaderMissing { peer: own.source.ip(), why });
     None
-}
-
-pub(super) fn contains(networks: &[IpNet], address: IpAddr) -> bool {
-    networks.iter().any(|network| network.contains(&address))
 }
 
 async fn serve_plain(worker: Rc<Worker>, open: ConnectionPermit, socket: TcpStream, ends: Ends) {

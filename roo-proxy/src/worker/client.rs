@@ -11,6 +11,7 @@ use super::admission::banned::Banned;
 use crate::codec::Request;
 use crate::message::client_ip::behind;
 use crate::message::peer::Peer;
+use crate::net::client_address::ClientAddress;
 use crate::net::deadline::Activity;
 use crate::route::origin::Scheme;
 use crate::router::listener::Listener;
@@ -43,7 +44,7 @@ impl Client {
         tls: Option<ClientTls>,
     ) -> Rc<Client> {
         let (recent, asked, read_aheads) = Default::default();
-        let is_from_relay = !peer.trusted && worker.shared.admission.relays.contains(peer.ends.source.ip());
+        let is_from_relay = !peer.trusted && worker.shared.admission.relays.is_watched(peer.ends.source.ip());
         Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, is_from_relay, open })
     }
 
@@ -62,6 +63,16 @@ impl Client {
     pub(crate) fn forwarded_ip(&self, request: &Request<'_>) -> Option<IpAddr> {
         let is_trusted = |address| self.worker.shared.is_trusted_proxy(address);
         self.peer.trusted.then(|| behind(&request.fields, is_trusted)).flatten()
+    }
+
+    /// The address of the client, behind any trusted proxies.
+    pub(crate) fn ip(&self, request: &Request<'_>) -> IpAddr {
+        self.forwarded_ip(request).unwrap_or_else(|| self.peer.ends.source.ip())
+    }
+
+    /// The same for address lists.
+    pub(crate) fn address(&self, request: &Request<'_>) -> ClientAddress {
+        self.worker.shared.admission.client(self.ip(request))
     }
 
     /// Whether a trusted proxy forwards the request for a banned client. Other clients' connections are closed instead.

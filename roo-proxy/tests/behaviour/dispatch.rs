@@ -12,6 +12,7 @@ use tokio_tungstenite::{accept_async, client_async};
 
 use crate::bench::{Bench, SOON, eventually, loopback, until};
 use crate::client::{Raw, field, get, raw, status};
+use crate::relays::{NEIGHBOUR, RELAY, exchange};
 use crate::services::endpoint;
 use crate::upstream::{Upstream, nobody, read_head};
 
@@ -222,4 +223,23 @@ async fn tcp_and_udp_return_a_port_that_forwards_to_the_service() {
     dns.send_to(b"pong", peer).await.unwrap();
     tokio::time::timeout(SOON, client.recv(&mut datagram)).await.unwrap().unwrap();
     assert_eq!(&datagram, b"pong");
+}
+
+#[tokio::test]
+async fn a_relay_reaches_no_service_unless_the_port_is_published_without_a_relay() {
+    let (bench, dispatch) = start();
+    let shop = Upstream::echo("shop").await;
+    register(&bench.control, &[("shop", shop.address)]);
+    let opened = ask(dispatch, "localhost", "/tcp/shop").await;
+    let port: u16 = opened.rsplit("\r\n").next().unwrap().parse().unwrap();
+
+    let request = "GET /shop/ HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    for address in [dispatch, (dispatch.ip(), port).into()] {
+        let is_served = async |client| exchange(client, address, request).await.starts_with("HTTP/1.1 200");
+        bench.control.set_relays(vec![RELAY.into()], Vec::new());
+        assert!(is_served(NEIGHBOUR).await && !is_served(RELAY).await, "{address}");
+
+        bench.control.set_relays(vec![RELAY.into()], vec![address.port()]);
+        assert!(is_served(RELAY).await, "{address}");
+    }
 }

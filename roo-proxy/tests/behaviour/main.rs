@@ -55,6 +55,7 @@ mod ports;
 mod priorities;
 mod proxy_protocol;
 mod readiness;
+mod relays;
 mod replacement;
 mod resilience;
 mod respond;

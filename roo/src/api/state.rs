@@ -30,6 +30,8 @@ pub(crate) struct Api {
     pub(crate) policy: Policy,
     pub(crate) lock: Arc<ApiLock>,
     pub(super) refusals: Refusals,
+    /// The port of `--api`.
+    pub(super) port: u16,
     pub(crate) sessions: Sessions,
     pub(crate) audit: AuditLog,
     /// Places for watchers.
@@ -62,6 +64,7 @@ impl Api {
             loading: context.loading.clone(),
             lock: ApiLock::start(store, config.api_locked),
             refusals: Refusals::default(),
+            port: config.api.port(),
             sessions: Sessions::start(&context.loading, control.clone(), config.dashboard_login.clone()),
             audit: AuditLog::start(&config.audit),
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use roo_proxy::IpNet;
+pub(crate) use roo_proxy::is_private_address as is_private;
 
 use super::quote;
 
@@ -76,17 +77,6 @@ pub(crate) fn listen(text: &str, default_ip: IpAddr) -> Result<SocketAddr, Strin
     }
     let resolved = (host, port).to_socket_addrs().ok().and_then(|mut addresses| addresses.next());
     resolved.ok_or_else(|| invalid("the host does not resolve"))
-}
-
-/// Loopback, private (RFC 1918, RFC 4193), link-local and shared (RFC 6598) addresses.
-pub(crate) fn is_private(ip: IpAddr) -> bool {
-    match ip.to_canonical() {
-        IpAddr::V4(ip) => {
-            let [a, b, ..] = ip.octets();
-            ip.is_loopback() || ip.is_private() || ip.is_link_local() || (a == 100 && b & 0xc0 == 64)
-        }
-        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
-    }
 }
 
 /// Whether a listening address names a host.

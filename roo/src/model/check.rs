@@ -127,8 +127,8 @@ checks! {
     Store = "store", Node, Errors, None, Errors, "the store is below its quota";
     Backup = "backup", Node, All, None, Errors, "no node with --backup-dir is late or writes into its container";
     Descriptors = "descriptors", Node, None, Warnings, Errors, "the open file limits allow --connections";
-    Ingress = "ingress", Other, Errors, All, Errors, "Docker is not known to hide client addresses";
-    Api = "api", Other, Errors, Warnings, Errors,
+    Ingress = "ingress", Other, None, All, Errors, "Docker is not known to hide client addresses";
+    Api = "api", Other, None, Warnings, Errors,
         "the API of this node is locked";
     Dns = "dns", Other, None, All, Errors, "the routed names resolve to this cluster";
     Failover = "failover", Node, Errors, None, Errors, "--failover-dns has withdrawn no address";

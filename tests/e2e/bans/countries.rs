@@ -17,7 +17,7 @@ use crate::support::{Result, ensure};
 
 const DENIED: &str = "403 country-denied";
 
-async fn database(context: &Context, entries: &[&str]) -> Result<Vec<u8>> {
+pub(crate) async fn database(context: &Context, entries: &[&str]) -> Result<Vec<u8>> {
     let path = context.path("written.mmdb");
     let output =
         Command::new(python()).args(["-c", include_str!("countries.py")]).arg(&path).args(entries).output().await?;

@@ -1,7 +1,7 @@
 //! Bans, CrowdSec, countries and address lists. The tests' own address is a trusted proxy, so they can name any client.
 
 mod cluster;
-mod countries;
+pub(crate) mod countries;
 mod crowdsec;
 mod lists;
 mod private;

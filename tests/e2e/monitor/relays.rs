@@ -6,10 +6,9 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::notify::webhook;
 use super::{FEW_CONNECTIONS, advice, diagnosed, doctor, findings, id, shows};
 use crate::docker::daemon::{Daemon, State, isolated};
-use crate::openings::{ANN, run};
+use crate::openings::run;
 use crate::support::api::{request, send};
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
@@ -18,6 +17,7 @@ use crate::support::wait::until;
 use crate::support::{Result, cli, ensure};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 18, 0, 1);
+const NEIGHBOUR: Ipv4Addr = Ipv4Addr::new(172, 18, 0, 2);
 const SKIP: [&str; 2] = ["--skip", "dns,docker,instances"];
 
 async fn shell(script: &str) -> Result<()> {
@@ -45,7 +45,11 @@ async fn start(context: &Context, daemon: &Daemon, flags: &[&str]) -> Result<Nod
         directory.display()
     ))
     .await?;
+    restart(context, daemon, flags).await
+}
 
+/// The same in a container that is set up already.
+async fn restart(context: &Context, daemon: &Daemon, flags: &[&str]) -> Result<Node> {
     let start = Start::new(context, "node").raft(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6300)));
     let start = start.args(["--advertise", "127.0.0.1:6300"]).http(80).https(443).api(6299).secret()?;
     let mut node = start.args(FEW_CONNECTIONS).args(daemon.args()).args(flags.iter().copied()).spawn().await?;
@@ -62,121 +66,146 @@ fn standalone(context: &Context, ports: &[(u16, &str)]) -> Result<Daemon> {
     )
 }
 
+/// The status of a request for `app.test`. A connection to a local address comes from that address.
+async fn status_from(client: Ipv4Addr) -> Result<u16> {
+    Ok(send((client, 80).into(), request(Method::GET, "app.test", "/", "")).await?.status.as_u16())
+}
+
+async fn gets(client: Ipv4Addr, expected: u16) -> Result<()> {
+    until(&format!("{client} gets {expected}"), async || {
+        let status = status_from(client).await?;
+        ensure!(status == expected, "{status}");
+        Ok(())
+    })
+    .await
+}
+
+const ADD_SITE: &str =
+    "route add http://app.test --respond hello --allow-client 172.16.0.0/12 --allow-client 192.168.0.0/16";
+
 #[tokio::test]
-async fn a_list_that_covers_the_gateway_is_an_error_and_a_visitor_a_warning() -> Result<()> {
+async fn a_private_range_does_not_admit_the_gateway_and_a_visitor_is_a_warning() -> Result<()> {
     isolated(async {
         let context = Context::new();
-        let daemon = standalone(&context, &[(80, "::"), (443, "0.0.0.0"), (5432, "::"), (6299, "::1")])?;
+        let daemon = standalone(&context, &[(80, "::"), (443, "0.0.0.0"), (6299, "::1")])?;
         let node = start(&context, &daemon, &[]).await?;
-        diagnosed(&node, &SKIP, &[]).await?;
-        let error = format!("error ingress {}/routes", id(&node).await?);
+        let node_id = id(&node).await?;
+        run(&node, ADD_SITE).await?;
+        gets(NEIGHBOUR, 200).await?;
 
-        let site = "http://app.test --respond hello";
-        for (route, lists, is_error) in [
-            (site, "--allow-client 172.16.0.0/12", true),
-            (site, "--match-clients 172.16.0.0/12", true),
-            ("*:5432:tcp 127.0.0.1:9", "--allow-client 172.18.0.0/16", true),
-            (site, "--allow-client 192.168.1.0/24", false),
-            (site, "--allow-client 0.0.0.0/0", false),
-            (site, "--allow-client 172.16.0.0/12 --allow-client 172.18.0.1", false),
-            (site, "--allow-client 172.16.0.0/12 --deny-client 172.18.0.1", false),
-            ("https://app.test --respond hello", "--allow-client 172.16.0.0/12", false),
-        ] {
-            let printed = run(&node, &format!("route add {route} {lists}")).await?;
-            assert_eq!(printed.contains("strangers pass"), is_error, "{route} {lists}: {printed}");
-            let attention = node.api.get("/roo/v1/attention").await?.json()?;
-            assert_eq!(findings(&attention).contains(&error), is_error, "{route} {lists}: {attention}");
-            run(&node, &format!("route rm {}", route.split(' ').next().unwrap_or_default())).await?;
-        }
-
-        run(&node, &format!("route add {site}")).await?;
-        let printed =
-            run(&node, &format!("policy add login --hosts * --except 172.16.0.0/12 --basic-auth {ANN}")).await?;
-        ensure!(printed.contains("strangers pass `except` of the policy login"), "{printed}");
         // A request without a route is no visitor.
         send((GATEWAY, 80).into(), request(Method::GET, "unknown.test", "/", "")).await?;
-        diagnosed(&node, &SKIP, &[&error]).await?;
+        diagnosed(&node, &SKIP, &[]).await?;
 
-        assert_eq!(send((GATEWAY, 80).into(), request(Method::GET, "app.test", "/", "")).await?.status, 200);
-        run(&node, "policy rm login --yes").await?;
-        diagnosed(&node, &SKIP, &[&format!("warning ingress {}/visitors", id(&node).await?)]).await?;
+        assert_eq!(status_from(GATEWAY).await?, 403);
+        let opt_out = "add the single address 172.18.0.1";
+        let explained = run(&node, "route explain http://app.test --client 172.18.0.1").await?;
+        ensure!(explained.contains(opt_out), "{explained}");
+        until("the log names the opt-out", async || {
+            ensure!(node.process.output().contains(opt_out));
+            Ok(())
+        })
+        .await?;
+
+        let found = diagnosed(&node, &SKIP, &[&format!("warning ingress {node_id}/visitors")]).await?;
+        let accept = format!("doctor accept ingress-ipv6:{node_id}");
+        let parts = ["if the machine has IPv6", "are hidden", "`ip -6 address show scope global`", &accept];
+        ensure!(parts.iter().all(|part| advice(&found, "ingress").contains(part)), "{found}");
         shows(&node.api, "/roo/v1/attention", |found| findings(found).is_empty()).await?;
 
+        // Accepting the warning admits nobody, and covers no error.
+        run(&node, &accept).await?;
+        assert_eq!(node.api.get("/roo/v1/accepted").await?.json()?["accepted"][0]["severity"], "warning");
+        assert_eq!(status_from(GATEWAY).await?, 403);
+        run(&node, &accept.replace("accept", "unaccept")).await?;
+
         shell("ip addr add fd00::2/64 dev eth0 nodad; ip -6 route add default via fd00::1").await?;
-        diagnosed(&node, &SKIP, &[]).await.map(drop)
+        diagnosed(&node, &SKIP, &[]).await?;
+        gets(GATEWAY, 200).await
     })
     .await
 }
 
 #[tokio::test]
-async fn one_acceptance_covers_all_lists_of_a_node_and_its_visitors_and_ends_the_alarm() -> Result<()> {
+async fn an_unlocked_api_refuses_the_gateway_unless_its_port_is_published_on_loopback() -> Result<()> {
     isolated(async {
-        let (context, (server, inbox)) = (Context::new(), webhook().await?);
-        let daemon = standalone(&context, &[(80, "::")])?;
-        let node = start(&context, &daemon, &["--notify", &server.url(), "--notify-after", "1s"]).await?;
-        let node_id = id(&node).await?;
-        let (accept, subject) = (format!("doctor accept ingress-ipv6:{node_id}"), format!("{node_id}/routes"));
-        let add_list = "route add http://lan.test --respond hello --allow-client 172.16.0.0/12";
+        let context = Context::new();
+        let daemon = standalone(&context, &[(80, "::"), (6299, "::")])?;
+        let node = start(&context, &daemon, &[]).await?;
+        let read = async |client: Ipv4Addr| {
+            send((client, 6299).into(), request(Method::GET, "roo", "/roo/v1/routes", "")).await
+        };
 
-        // The Swarm tutorial accepts the warning, before any route has a list.
-        run(&node, "route add http://app.test --respond hello").await?;
-        let warning = format!("warning ingress {node_id}/visitors");
-        until("the visitor is noticed", async || {
-            send((GATEWAY, 80).into(), request(Method::GET, "app.test", "/", "")).await?;
-            ensure!(findings(&doctor(&node, &SKIP).await?.1) == [warning.as_str()]);
-            Ok(())
-        })
-        .await?;
-        run(&node, &accept).await?;
-        let printed = run(&node, add_list).await?;
-        ensure!(!printed.contains("strangers pass"), "{printed}");
-        assert_eq!(diagnosed(&node, &SKIP, &[]).await?["accepted"], 2);
+        diagnosed(&node, &SKIP, &[]).await?;
+        assert_eq!(read(NEIGHBOUR).await?.status, 200);
+        let refused = read(GATEWAY).await?;
+        ensure!(refused.status == 401 && refused.text().contains("Docker's relay"), "{refused:?}");
 
-        run(&node, &accept.replace("accept", "unaccept")).await?;
-        let found = diagnosed(&node, &SKIP, &[&format!("error ingress {subject}"), &warning]).await?;
-        let parts = ["if the machine has IPv6", "`ip -6 address show scope global`", &accept];
-        ensure!(parts.iter().all(|part| advice(&found, "ingress").contains(part)), "{found}");
-        inbox.ends_with(&subject, "firing").await?;
-
-        run(&node, &accept).await?;
-        inbox.ends_with(&subject, "resolved").await?;
-        let name = node.api.get("/roo/v1/accepted").await?.json()?["accepted"][0]["by"].take();
-        let said = format!("Resolved: {} has accepted this finding", name.as_str().unwrap_or("?"));
-        ensure!(inbox.messages().iter().any(|(_, body)| body.contains(&said)), "{:?}", inbox.messages());
-        let status = run(&node, "status").await?;
-        ensure!(!status.contains("strangers"), "{status}");
+        daemon.state().containers[0] = own_container(&[(80, "::"), (6299, "127.0.0.1")]);
+        diagnosed(&node, &SKIP, &[]).await?;
+        assert_eq!(read(GATEWAY).await?.status, 200);
         Ok(())
     })
     .await
 }
 
 #[tokio::test]
-async fn rootless_docker_and_docker_desktop_hide_ipv4_clients_too() -> Result<()> {
+async fn the_country_of_private_addresses_does_not_admit_the_gateway() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let path = context.path("countries.mmdb");
+        std::fs::write(&path, crate::bans::countries::database(&context, &["192.0.2.0/24=DE"]).await?)?;
+        let daemon = standalone(&context, &[(80, "::")])?;
+        let node = start(&context, &daemon, &["--geoip", &path.to_string_lossy()]).await?;
+
+        run(&node, "route add http://app.test --respond hello --allow-country DE --allow-country XX").await?;
+        gets(NEIGHBOUR, 200).await?;
+        assert_eq!(status_from(GATEWAY).await?, 403);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn rootless_docker_docker_desktop_and_orbstack_hide_ipv4_clients_too() -> Result<()> {
     isolated(async {
         let context = Context::new();
         let daemon = standalone(&context, &[(80, "0.0.0.0")])?;
         let node = start(&context, &daemon, &[]).await?;
         let node_id = id(&node).await?;
+        let desktop_host = Ipv4Addr::new(192, 168, 65, 1);
+        shell(&format!("ip addr add {desktop_host}/32 dev lo")).await?;
+        run(&node, ADD_SITE).await?;
 
         let rootless = json!({ "OperatingSystem": "Debian", "SecurityOptions": ["name=seccomp", "name=rootless"] });
         let desktop = json!({ "OperatingSystem": "Docker Desktop" });
-        for (info, list, relay, fix) in [
-            (&rootless, "172.16.0.0/12", "rootless", "change Docker's port forwarding"),
-            (&desktop, "172.16.0.0/12", "desktop", "Docker Engine for Linux"),
-            (&desktop, "192.168.0.0/16", "desktop", "192.168.65.1"),
+        let orbstack = json!({ "OperatingSystem": "OrbStack" });
+        for (info, client, relay, fix) in [
+            (&rootless, GATEWAY, "rootless", "change Docker's port forwarding"),
+            (&desktop, GATEWAY, "desktop", "Docker Engine for Linux"),
+            (&desktop, desktop_host, "desktop", "Docker Engine for Linux"),
+            (&orbstack, GATEWAY, "orbstack", "Docker Engine for Linux"),
         ] {
             daemon.answer("/info", Answer::json(info));
-            run(&node, &format!("route add http://app.test --respond hello --allow-client {list}")).await?;
-            let found = diagnosed(&node, &SKIP, &[&format!("error ingress {node_id}/{relay}/routes")]).await?;
+            // Doctor makes the node ask Docker again.
+            doctor(&node, &SKIP).await?;
+            gets(client, 403).await?;
+            gets(NEIGHBOUR, 200).await?;
+
+            let found = diagnosed(&node, &SKIP, &[&format!("warning ingress {node_id}/{relay}/visitors")]).await?;
             ensure!(advice(&found, "ingress").contains(fix), "{found}");
             assert_eq!(found["findings"][0]["id"], format!("ingress-{relay}:{node_id}"));
-            run(&node, "route rm http://app.test").await?;
         }
 
-        run(&node, "route add http://app.test --respond hello --allow-client 172.16.0.0/12").await?;
+        // A daemon that fails has not said that the relay is gone.
+        daemon.answer("/info", Answer::error(500, "busy"));
+        doctor(&node, &SKIP).await?;
+        assert_eq!(status_from(GATEWAY).await?, 403);
+
         for answer in [Answer::error(403, "denied"), Answer::json(&json!({ "SecurityOptions": ["name=seccomp"] }))] {
             daemon.answer("/info", answer);
             diagnosed(&node, &SKIP, &[]).await?;
+            gets(GATEWAY, 200).await?;
         }
         Ok(())
     })
@@ -184,45 +213,37 @@ async fn rootless_docker_and_docker_desktop_hide_ipv4_clients_too() -> Result<()
 }
 
 #[tokio::test]
-async fn the_mesh_errors_of_a_worker_reach_the_log_the_status_and_notifications() -> Result<()> {
+async fn a_restarted_node_admits_neither_the_mesh_nor_the_gateway_while_it_waits_for_docker() -> Result<()> {
     isolated(async {
         let mut task = own_container(&[(443, "0.0.0.0")]);
         task["Labels"] = json!({ "com.docker.swarm.service.id": "roo", "com.docker.swarm.service.name": "roo" });
         task["NetworkSettings"]["Networks"] = json!({ "ingress": { "NetworkID": "ingress" } });
         let network = json!({
             "Ingress": true, "IPAM": { "Config": [{ "Subnet": "10.0.0.0/24" }] },
-            "Services": { "roo": { "Ports": ["Target: 80, Publish: 80", "Target: 6299, Publish: 7000"] } },
+            "Services": { "roo": { "Ports": ["Target: 80, Publish: 80"] } },
         });
         let answers = [("/networks/ingress".to_owned(), Answer::json(&network))].into();
 
         let context = Context::new();
         let state = State { containers: vec![task], answers, is_worker: true, ..State::default() };
         let daemon = Daemon::start(&context, "docker", state)?;
-        let (server, inbox) = webhook().await?;
-        let flags = ["--trusted-proxies", "10.0.0.0/8", "--notify", &server.url(), "--notify-after", "1s"];
-        let node = start(&context, &daemon, &flags).await?;
+        let mut node = start(&context, &daemon, &[]).await?;
+        let mesh = Ipv4Addr::new(10, 0, 0, 2);
+        shell(&format!("ip addr add {mesh}/32 dev lo")).await?;
+        run(&node, &format!("{ADD_SITE} --allow-client 10.0.0.0/24")).await?;
+        gets(GATEWAY, 200).await?;
+        assert_eq!(status_from(mesh).await?, 403);
 
-        for (check, text) in [("api", "strangers can read all keys"), ("ingress", "strangers pass --trusted-proxies")] {
-            until(text, async || {
-                let is_error = |line: &str| line.to_lowercase().contains("error") && line.contains(text);
-                ensure!(node.process.output().lines().any(is_error), "it is not logged");
-                ensure!(run(&node, "status").await?.lines().any(is_error), "it is not in the status");
-                ensure!(inbox.statuses(check) == ["firing"], "nobody is notified");
-                Ok(())
-            })
-            .await?;
-        }
+        node.stop().await?;
+        daemon.stop().await?;
+        let _node = restart(&context, &daemon, &[]).await?;
+        gets(NEIGHBOUR, 200).await?;
+        assert_eq!((status_from(mesh).await?, status_from(GATEWAY).await?), (403, 403));
 
-        // A home network often has the range of the ingress network.
-        let printed = run(&node, "route add http://app.test --respond hello --allow-client 10.0.0.0/24").await?;
-        ensure!(printed.contains("the ingress routing mesh gives every client"), "{printed}");
-
-        run(&node, "api lock").await?;
-        until("the lock resolves the error", async || {
-            ensure!(inbox.statuses("api") == ["firing", "resolved"]);
-            Ok(())
-        })
-        .await
+        daemon.listen()?;
+        gets(GATEWAY, 200).await?;
+        assert_eq!(status_from(mesh).await?, 403);
+        Ok(())
     })
     .await
 }

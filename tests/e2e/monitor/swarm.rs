@@ -53,7 +53,7 @@ async fn published_ports_label_problems_and_a_broken_daemon_are_found() -> Resul
 
         assert_eq!(status(&diagnosed(&node, &skip, &[]).await?, "ingress"), "ok");
         daemon.change(|state| publish(state, &[(80, "ingress"), (6299, "ingress")]));
-        let found = diagnosed(&node, &skip, &["warning ingress", &format!("error api {}", id(&node).await?)]).await?;
+        let found = diagnosed(&node, &skip, &["warning ingress", &format!("warning api {}", id(&node).await?)]).await?;
         ensure!(advice(&found, "ingress").contains("mode: host"), "{found}");
         daemon.change(|state| publish(state, &[(80, "host"), (6299, "host")]));
         let found = diagnosed(&node, &skip, &[&format!("warning api {}", id(&node).await?)]).await?;

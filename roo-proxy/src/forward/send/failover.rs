@@ -47,7 +47,8 @@ impl Sending<'_> {
         let routes = self.worker.shared.routes.load();
         let Some(rules) = self.route.key.as_ref().and_then(|key| routes.rules_of(&key.origin)) else { return false };
 
-        let client = || Some(self.outgoing.behind.unwrap_or_else(|| self.outgoing.peer.ends.source.ip()));
+        let ip = self.outgoing.behind.unwrap_or_else(|| self.outgoing.peer.ends.source.ip());
+        let client = || Some(self.worker.shared.admission.client(ip));
         rules.index().guards_standby(self.route, &MatchInput::new(self.outgoing.request, &client))
     }
 

@@ -25,7 +25,7 @@ impl Policy for ClientRules {
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        let (admission, client) = (&context.client.worker.shared.admission, context.client_ip().to_canonical());
+        let (admission, client) = (&context.client.worker.shared.admission, context.client_address());
         match self.0.iter().find_map(|rule| rule.refusal(admission, client)) {
             Some(refusal) => Decision::Reply(context.refuse(refusal)),
             None => Decision::Continue,

@@ -1,8 +1,7 @@
 //! Client allow and deny lists.
 
-use std::net::IpAddr;
-
 use super::{Decision, Policy};
+use crate::net::client_address::{ClientAddress, Grant};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::{Explainer, listed};
 use crate::router::Entry;
@@ -24,8 +23,8 @@ struct ClientLists {
 }
 
 impl ClientLists {
-    fn allows(&self, client: IpAddr) -> bool {
-        self.allow.as_ref().is_none_or(|allow| allow.contains(client))
+    fn allows(&self, client: ClientAddress) -> bool {
+        self.allow.as_ref().is_none_or(|allow| allow.grants(Grant::AllowClients, client))
     }
 }
 
@@ -33,8 +32,8 @@ impl Policy for ClientLists {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let (settings, client) = (explainer.entry.route.settings(), explainer.client);
         if !settings.deny_clients.is_empty() {
-            let is_denied = client.is_some_and(|client| self.deny.contains(client));
-            let effect = match client {
+            let is_denied = client.is_some_and(|client| self.deny.contains(client.ip));
+            let effect = match client.map(|client| client.ip) {
                 None => format!("clients in {} get 403", listed(&settings.deny_clients)),
                 Some(client) if is_denied => format!("{client} is listed and gets 403"),
                 Some(client) => format!("{client} is not listed and passes"),
@@ -46,7 +45,7 @@ impl Policy for ClientLists {
         }
         if let Some(allow) = &settings.allow_clients {
             let is_denied = client.map_or(allow.is_empty(), |client| !self.allows(client));
-            let effect = match client {
+            let effect = match client.map(|client| client.ip) {
                 _ if allow.is_empty() => "the list is empty, so all clients get 403".to_owned(),
                 None => format!("clients outside {} get 403", listed(allow)),
                 Some(client) if is_denied => format!("{client} is not in {} and gets 403", listed(allow)),
@@ -60,8 +59,8 @@ impl Policy for ClientLists {
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        let client = context.client_ip().to_canonical();
-        if self.deny.contains(client) || !self.allows(client) {
+        let client = context.client_address();
+        if self.deny.contains(client.ip) || !self.allows(client) {
             return Decision::Reply(context.refuse(&DENIED));
         }
         Decision::Continue

@@ -1,6 +1,5 @@
 //! Maintenance mode: a 503, at once or after the request was held in vain.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -10,6 +9,7 @@ use tokio::sync::Semaphore;
 use super::{Decision, Policy};
 use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
+use crate::net::client_address::{ClientAddress, Grant};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::reroute::reroute_request;
@@ -41,7 +41,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
 impl Policy for MaintenanceMode {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         if let Some(client) = explainer.client.filter(|client| is_exempt(&self.settings, *client)) {
-            return explainer.effect("maintenance", format!("{client} is exempt and passes"));
+            return explainer.effect("maintenance", format!("{} is exempt and passes", client.ip));
         }
         let hold = self.settings.hold.map(|hold| format!("holds the request for up to {}, then ", duration_text(hold)));
         explainer.effect("maintenance", format!("{}answers 503", hold.unwrap_or_default()));
@@ -49,7 +49,7 @@ impl Policy for MaintenanceMode {
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        if is_exempt(&self.settings, context.client_ip()) {
+        if is_exempt(&self.settings, context.client_address()) {
             return Decision::Continue;
         }
         let Some((hold, place)) = self.settings.hold.and_then(|hold| Some((hold, self.places.try_acquire().ok()?)))
@@ -86,7 +86,7 @@ async fn next_route(context: &RequestContext<'_>) -> Result<RouteAction, Failure
     let mut changes = context.client.worker.shared.routes_changed.subscribe();
     let holds = |entry: &Entry| {
         let maintenance = entry.route.settings().maintenance.as_ref();
-        maintenance.is_some_and(|settings| settings.hold.is_some() && !is_exempt(settings, context.client_ip()))
+        maintenance.is_some_and(|settings| settings.hold.is_some() && !is_exempt(settings, context.client_address()))
     };
     // Routing again at once would draw among weighted rules a second time.
     if context.client.worker.shared.routes.load().is_current(context.entry) {
@@ -102,6 +102,6 @@ async fn next_route(context: &RequestContext<'_>) -> Result<RouteAction, Failure
     }
 }
 
-fn is_exempt(settings: &Maintenance, client: IpAddr) -> bool {
-    settings.allow_clients.iter().any(|network| network.contains(&client))
+fn is_exempt(settings: &Maintenance, client: ClientAddress) -> bool {
+    client.is_in(Grant::Maintenance, &settings.allow_clients)
 }

@@ -48,7 +48,7 @@ impl PrivateResponse {
 
         let is_passed_on =
             context.client.peer.ends.is_proxied || context.client.forwarded_ip(context.request).is_some();
-        let client = || Some(context.client_ip());
+        let client = || Some(context.client_address());
         is_passed_on && self.0.applies_to(context.entry, &MatchInput::new(context.request, &client))
     }
 }

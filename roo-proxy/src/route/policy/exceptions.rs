@@ -1,7 +1,5 @@
 //! The paths and networks for which one rule does not have a policy.
 
-use std::net::IpAddr;
-
 use super::{Exception, NamedPolicy, PolicyName};
 use crate::route::fastcgi::SCRIPT_SUFFIX;
 use crate::route::host::HostPattern;
@@ -36,11 +34,6 @@ impl Exceptions {
     /// Whether it has all requests of an item for the same rule.
     pub(crate) fn contains(&self, item: &Exception) -> bool {
         self.items.iter().any(|own| own.contains(item))
-    }
-
-    pub(crate) fn has_client(&self, client: &dyn Fn() -> Option<IpAddr>) -> bool {
-        let mut networks = self.items.iter().filter_map(Exception::network).peekable();
-        networks.peek().and_then(|_| client()).is_some_and(|it| networks.any(|own| own.contains(&it.to_canonical())))
     }
 
     /// `path` is canonical.

@@ -197,11 +197,13 @@ fn merge(field: &'static Field, own: &mut Parsed, other: &Parsed) -> Result<(), 
     Ok(())
 }
 
-/// Two networks overlap only if one contains the other.
+/// Two networks overlap only if one contains the other. A single address stays beside a wider network, since it may name a relay.
 fn intersection(a: &[Parsed], b: &[Parsed]) -> Vec<Parsed> {
     let (in_a, in_b) = (NetworkSet::new(a), NetworkSet::new(b));
     let mut both: Vec<Parsed> = a.iter().filter(|network| in_b.contains(network)).cloned().collect();
     let found = NetworkSet::new(&both);
-    both.extend(b.iter().filter(|network| in_a.contains(network) && !found.contains(network)).cloned());
+    let is_single = |item: &Parsed| matches!(item, Parsed::Network(it) if it.prefix_len() == it.max_prefix_len());
+    let is_new = |network: &Parsed| !found.contains(network) || is_single(network) && !a.contains(network);
+    both.extend(b.iter().filter(|network| in_a.contains(network) && is_new(network)).cloned());
     both
 }

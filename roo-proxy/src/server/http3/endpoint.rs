@@ -21,7 +21,7 @@ use crate::codec::proxy_protocol::Ends;
 use crate::net::deadline::Phase;
 use crate::net::handshake_share;
 use crate::route::origin::Scheme;
-use crate::server::connection::{contains, peer, record_protocol, track_connection};
+use crate::server::connection::{peer, record_protocol, track_connection};
 use crate::telemetry::http3::Http3Counters;
 use crate::telemetry::metrics::Handshake;
 use crate::worker::Worker;
@@ -111,7 +111,7 @@ impl Endpoint {
         // After a handover only clients that had already reached this process arrive here.
         let is_stopping = worker.stop.drain.is_cancelled() && !shared.http3.is_handed_over.load(Ordering::Relaxed);
         // Such a load balancer cannot name the client here, and policies must not see its address instead.
-        let hides_client = contains(&shared.config.proxy_protocol_from, ends.source.ip());
+        let hides_client = shared.sends_proxy_header(ends.source.ip());
         // Refused clients fall back to TCP.
         let unestablished_max = shared.worker_limits.unestablished_quic_connections;
         if is_stopping || hides_client || unestablished >= unestablished_max || shared.refuses_banned(ends.source.ip())

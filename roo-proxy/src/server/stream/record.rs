@@ -21,7 +21,7 @@ use crate::telemetry::access_log::{End, Note, Summary};
 use crate::worker::Worker;
 use crate::worker::admission::banned::Banned;
 use crate::worker::admission::bans::BANNED;
-use crate::worker::admission::rules::ClientRule;
+use crate::worker::admission::rules::{CLIENT_DENIED, ClientRule};
 
 pub(super) const TOO_MANY: &str = "too-many-connections";
 const CONNECTIONS: &str = "roo_stream_connections_total";
@@ -109,10 +109,13 @@ impl Record {
         let is_full = is_full || max.is_some_and(|max| others >= max);
 
         let shared = &worker.shared;
-        let client = ends.source.ip();
+        let client = shared.admission.client(ends.source.ip());
         let by_rules =
             || Some(state.client_rules.iter().find_map(|rule| rule.refusal(&shared.admission, client))?.reason);
-        let refusal = shared.refuses_banned(client).then_some(BANNED.reason);
+        let refusal = shared.refuses_banned(client.ip).then_some(BANNED.reason);
+        // Only the ports that dispatch has opened have no rule.
+        let is_outsider = entry.key.is_none() && !shared.admission.may_dispatch(&ends);
+        let refusal = refusal.or(is_outsider.then_some(CLIENT_DENIED.reason));
         let refusal = refusal.or_else(|| entry.route.stream_refusal(Some(client))).or_else(by_rules);
         let refusal = refusal.or(is_full.then_some(TOO_MANY));
 

@@ -24,7 +24,7 @@ use crate::net::stream::{HasSocket, Stream};
 use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::server::accept::is_of_one_connection;
-use crate::server::connection::{contains, read_proxy_header};
+use crate::server::connection::read_proxy_header;
 use crate::server::handshake::{client_auth, terminate};
 use crate::telemetry::metrics::Handshake;
 use crate::upstream::keepalive;
@@ -100,7 +100,7 @@ async fn serve_own_port(
     let entry = match port.use_service() {
         Some(entry) => entry,
         None => {
-            if contains(&worker.shared.config.proxy_protocol_from, ends.source.ip()) {
+            if worker.shared.sends_proxy_header(ends.source.ip()) {
                 ends = boxed(|| read_proxy_header(worker, &mut socket, ends, false)).await?;
             }
 

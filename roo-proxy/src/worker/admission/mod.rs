@@ -7,17 +7,20 @@ pub(crate) mod banned;
 pub(crate) mod bans;
 pub(crate) mod countries;
 pub(crate) mod networks;
-mod relays;
+pub(crate) mod relays;
 pub(crate) mod rules;
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use ipnet::IpNet;
 
 use super::shared::Shared;
 use super::versioned::Snapshot;
+use crate::codec::proxy_protocol::Ends;
 use crate::map::Map;
+use crate::net::client_address::{ClientAddress, Grant, is_private_address};
+use crate::net::log_throttle::LogThrottle;
 use bans::{BanCause, Bans};
 use countries::Countries;
 use networks::Networks;
@@ -34,14 +37,47 @@ pub(crate) struct Admission {
     pub(crate) relays: relays::WatchedRelays,
 }
 
-fn contains(networks: &[IpNet], address: IpAddr) -> bool {
-    networks.iter().any(|network| network.contains(&address))
+impl Admission {
+    pub(crate) fn client(&self, address: IpAddr) -> ClientAddress {
+        let ip = address.to_canonical();
+        ClientAddress { ip, is_relay: self.relays.contains(ip) }
+    }
+
+    /// Whether a connection may reach services without a route: on the dispatch listener, or on a port that it has opened.
+    pub(crate) fn may_dispatch(&self, ends: &Ends) -> bool {
+        static THROTTLE: LogThrottle = LogThrottle::new(Duration::from_mins(1));
+
+        let peer = ends.source.ip();
+        // A local program that calls the machine's public address connects from that address.
+        let is_local = is_private_address(peer) || peer == ends.destination.ip();
+        let is_admitted = is_local && !self.relays.may_forward(peer, ends.destination.port());
+        if !is_admitted && THROTTLE.allows() {
+            tracing::warn!(
+                %peer,
+                "--dispatch refuses public addresses and Docker's relays, because it bypasses the logins of routes; \
+                 to serve this client, give the service a route"
+            );
+        }
+        is_admitted
+    }
 }
 
 impl Shared {
     pub(crate) fn is_trusted_proxy(&self, address: IpAddr) -> bool {
+        let configured = &self.config.trusted_proxies;
         let listed = &self.admission.listed_proxies;
-        contains(&self.config.trusted_proxies, address) || listed.version() > 0 && listed.load().contains(address)
+        if configured.is_empty() && listed.version() == 0 {
+            return false;
+        }
+
+        let client = self.admission.client(address);
+        client.is_in(Grant::TrustedProxies, configured) || listed.load().grants(Grant::TrustedProxies, client)
+    }
+
+    /// Whether connections from `address` begin with a header of the PROXY protocol.
+    pub(crate) fn sends_proxy_header(&self, address: IpAddr) -> bool {
+        let senders = &self.config.proxy_protocol_from;
+        !senders.is_empty() && self.admission.client(address).is_in(Grant::ProxyProtocol, senders)
     }
 
     /// The first cause for which `address` is banned.
@@ -71,7 +107,27 @@ impl Shared {
         };
         exempt.always.contains(address)
             || self.is_trusted_proxy(address)
-            || contains(&self.config.proxy_protocol_from, address)
+            || self.sends_proxy_header(address)
             || cause != BanCause::Manual && is_own()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn dispatch_serves_private_networks_and_the_machine_itself() {
+        let may_dispatch = |peer: &str| {
+            let peer: IpAddr = peer.parse().unwrap();
+            Admission::default().may_dispatch(&Ends::new((peer, 1000).into(), "203.0.113.1:1234".parse().unwrap()))
+        };
+        for peer in ["127.0.0.1", "10.1.2.3", "::ffff:192.168.1.7", "100.101.102.103", "fd00::1", "203.0.113.1"] {
+            assert!(may_dispatch(peer), "{peer}");
+        }
+        for peer in ["203.0.113.9", "::ffff:203.0.113.9", "2001:db8::1"] {
+            assert!(!may_dispatch(peer), "{peer}");
+        }
     }
 }

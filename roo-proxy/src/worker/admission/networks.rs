@@ -1,14 +1,24 @@
 //! A compact set of addresses, searched in logarithmic time.
 
+use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// First and last addresses, sorted and without overlaps.
+use crate::net::client_address::{ClientAddress, Grant};
+
 #[derive(Default)]
 pub(crate) struct Networks {
-    v4: Box<[(u32, u32)]>,
-    v6: Box<[(u128, u128)]>,
+    v4: Ranges<u32>,
+    v6: Ranges<u128>,
+}
+
+#[derive(Default)]
+struct Ranges<T> {
+    /// First and last addresses, sorted and without overlaps.
+    merged: Box<[(T, T)]>,
+    /// The single addresses that were merged into another range, sorted.
+    singles: Box<[T]>,
 }
 
 impl Networks {
@@ -17,14 +27,23 @@ impl Networks {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.v4.is_empty() && self.v6.is_empty()
+        self.v4.merged.is_empty() && self.v6.merged.is_empty()
     }
 
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
         match address {
-            IpAddr::V4(address) => search(&self.v4, address.to_bits()),
-            IpAddr::V6(address) => search(&self.v6, address.to_bits()),
+            IpAddr::V4(address) => self.v4.find(address.to_bits()).is_some(),
+            IpAddr::V6(address) => self.v6.find(address.to_bits()).is_some(),
         }
+    }
+
+    /// As [`ClientAddress::is_in`].
+    pub(crate) fn grants(&self, grant: Grant, client: ClientAddress) -> bool {
+        let is_named = || match client.ip {
+            IpAddr::V4(address) => self.v4.names(address.to_bits(), (0, u32::MAX)),
+            IpAddr::V6(address) => self.v6.names(address.to_bits(), (0, u128::MAX)),
+        };
+        self.contains(client.ip) && client.passes(grant, is_named)
     }
 }
 
@@ -37,24 +56,37 @@ impl FromIterator<IpNet> for Networks {
                 IpNet::V6(network) => v6.push((network.network().to_bits(), network.broadcast().to_bits())),
             }
         }
-        Networks { v4: merged(v4), v6: merged(v6) }
+        Networks { v4: Ranges::new(v4), v6: Ranges::new(v6) }
     }
 }
 
-fn merged<T: Copy + Ord>(mut ranges: Vec<(T, T)>) -> Box<[(T, T)]> {
-    ranges.sort_unstable();
-    ranges.dedup_by(|next, kept| {
-        let overlaps = next.0 <= kept.1;
-        if overlaps {
-            kept.1 = kept.1.max(next.1);
-        }
-        overlaps
-    });
-    ranges.into()
-}
+impl<T: Copy + Ord> Ranges<T> {
+    fn new(mut ranges: Vec<(T, T)>) -> Ranges<T> {
+        // Of two ranges that start at the same address, the wider one comes first.
+        ranges.sort_unstable_by_key(|(first, last)| (*first, Reverse(*last)));
 
-fn search<T: Copy + Ord>(ranges: &[(T, T)], address: T) -> bool {
-    ranges[..ranges.partition_point(|(first, _)| *first <= address)].last().is_some_and(|(_, last)| address <= *last)
+        let mut singles = Vec::new();
+        ranges.dedup_by(|next, kept| {
+            let overlaps = next.0 <= kept.1;
+            if overlaps {
+                kept.1 = kept.1.max(next.1);
+                singles.extend((next.0 == next.1).then_some(next.0));
+            }
+            overlaps
+        });
+        Ranges { merged: ranges.into(), singles: singles.into() }
+    }
+
+    fn find(&self, address: T) -> Option<(T, T)> {
+        let before = &self.merged[..self.merged.partition_point(|(first, _)| *first <= address)];
+        before.last().copied().filter(|(_, last)| address <= *last)
+    }
+
+    /// Whether the list has `address` by itself, or the range `everybody`.
+    fn names(&self, address: T, everybody: (T, T)) -> bool {
+        let is_whole_range = self.find(address).is_some_and(|range| range == (address, address) || range == everybody);
+        is_whole_range || self.singles.binary_search(&address).is_ok()
+    }
 }
 
 #[cfg(test)]

@@ -1,19 +1,29 @@
-//! Notices visitors that arrive through a relay, which replaces their address with its own.
+//! The relays that replace the addresses of visitors with their own, and whether a visitor has come through one.
+//!
+//! [`client_address`](crate::net::client_address) says what the address of a relay matches.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ipnet::IpNet;
 use tokio::time::Instant;
 
-use super::networks::Networks;
 use crate::worker::versioned::Snapshot;
 
 /// How long a visitor is remembered.
 const VISITOR_TTL: Duration = Duration::from_hours(1);
 
+#[derive(Default)]
+pub(crate) struct Relays {
+    /// Each is one address, or the network of a routing mesh.
+    pub(crate) sources: Vec<IpNet>,
+    /// The TCP ports that are published, but to which no relay forwards.
+    pub(crate) direct_ports: Vec<u16>,
+}
+
 pub(crate) struct WatchedRelays {
-    pub(crate) sources: Snapshot<Networks>,
+    pub(crate) known: Snapshot<Relays>,
     created: Instant,
     /// When the last visitor is forgotten, in seconds since `created`.
     visitor_expiry: AtomicU64,
@@ -21,13 +31,24 @@ pub(crate) struct WatchedRelays {
 
 impl Default for WatchedRelays {
     fn default() -> Self {
-        Self { sources: Snapshot::default(), created: Instant::now(), visitor_expiry: AtomicU64::new(0) }
+        Self { known: Snapshot::default(), created: Instant::now(), visitor_expiry: AtomicU64::new(0) }
     }
 }
 
 impl WatchedRelays {
-    pub(crate) fn contains(&self, peer: IpAddr) -> bool {
-        self.sources.version() > 0 && self.sources.load().contains(peer.to_canonical())
+    /// `address` is canonical.
+    pub(super) fn contains(&self, address: IpAddr) -> bool {
+        self.known.version() > 0 && self.known.load().sources.iter().any(|source| source.contains(&address))
+    }
+
+    /// Whether the requests of `peer` count as visitors. Those of a routing mesh do not: its finding needs no request.
+    pub(crate) fn is_watched(&self, peer: IpAddr) -> bool {
+        self.known.version() > 0 && self.known.load().sources.contains(&peer.to_canonical().into())
+    }
+
+    /// Whether a connection from `peer` to the local TCP port `port` may be that of a stranger behind a relay.
+    pub(crate) fn may_forward(&self, peer: IpAddr, port: u16) -> bool {
+        self.contains(peer.to_canonical()) && !self.known.load().direct_ports.contains(&port)
     }
 
     /// Only a request for a route counts. Roo's probes of its own public address pass the relay too.

@@ -1,12 +1,15 @@
 //! The address lists and countries of one route, for all transports.
 
-use std::net::IpAddr;
+use std::time::Duration;
 
 use http::StatusCode;
 
 use super::Admission;
+use super::networks::Networks;
 use crate::fields::{Key, keys};
 use crate::message::failure::Refusal;
+use crate::net::client_address::{ClientAddress, Grant};
+use crate::net::log_throttle::LogThrottle;
 use crate::route::RouteDocument;
 
 pub(crate) const CLIENT_DENIED: Refusal =
@@ -23,6 +26,9 @@ const NO_COUNTRIES: Refusal = Refusal {
     reason: "geoip-unavailable",
     message: "the country cannot be checked right now",
 };
+
+const RELAY_HAS_NO_COUNTRY: &str = "is Docker's relay, which hides the countries of visitors, so it does not pass \
+    `allow_countries`; remove that field, or make Docker pass the addresses on";
 
 #[derive(Clone, Copy)]
 enum Subject {
@@ -58,7 +64,7 @@ impl ClientRule {
     }
 
     /// Why `client` is refused. Without its data, the rule refuses everybody.
-    pub(crate) fn refusal(&self, admission: &Admission, client: IpAddr) -> Option<&'static Refusal> {
+    pub(crate) fn refusal(&self, admission: &Admission, client: ClientAddress) -> Option<&'static Refusal> {
         let (is_listed, denied, unavailable) = match self.subject {
             Subject::Lists => (self.is_in_lists(admission, client), &CLIENT_DENIED, &NO_LIST),
             Subject::Countries => (self.is_in_countries(admission, client), &COUNTRY_DENIED, &NO_COUNTRIES),
@@ -66,15 +72,28 @@ impl ClientRule {
         is_listed.map_or(Some(unavailable), |is_listed| (is_listed != self.allows).then_some(denied))
     }
 
-    fn is_in_lists(&self, admission: &Admission, client: IpAddr) -> Option<bool> {
+    fn is_in_lists(&self, admission: &Admission, client: ClientAddress) -> Option<bool> {
         let lists = admission.lists.load();
-        self.names.iter().try_fold(false, |found, name| Some(lists.get(name)?.contains(client) || found))
+        let has_client = |list: &Networks| match self.allows {
+            true => list.grants(Grant::AllowLists, client),
+            false => list.contains(client.ip),
+        };
+        self.names.iter().try_fold(false, |found, name| Some(has_client(lists.get(name)?) || found))
     }
 
-    fn is_in_countries(&self, admission: &Admission, client: IpAddr) -> Option<bool> {
+    fn is_in_countries(&self, admission: &Admission, client: ClientAddress) -> Option<bool> {
+        static THROTTLE: LogThrottle = LogThrottle::new(Duration::from_mins(10));
+
         let countries = admission.countries.load();
-        let code = countries.as_ref()?.of(client)?;
-        Some(self.names.iter().any(|name| name == code))
+        let code = countries.as_ref()?.of(client.ip)?;
+        let is_listed = self.names.iter().any(|name| name == code);
+
+        // `XX` admits the LAN, whose addresses have no country. The visitors behind a relay come from any country.
+        let is_refused_relay = is_listed && self.allows && client.is_relay;
+        if is_refused_relay && THROTTLE.allows() {
+            tracing::warn!("{} {RELAY_HAS_NO_COUNTRY}", client.ip);
+        }
+        Some(is_listed && !is_refused_relay)
     }
 
     /// The cause and the fix, if it refuses all clients for lack of its data.
@@ -97,7 +116,11 @@ impl ClientRule {
     }
 
     /// What it does to `client`, or to clients in general.
-    pub(crate) fn explain(&self, admission: &Admission, client: Option<IpAddr>) -> (String, Option<&'static Refusal>) {
+    pub(crate) fn explain(
+        &self,
+        admission: &Admission,
+        client: Option<ClientAddress>,
+    ) -> (String, Option<&'static Refusal>) {
         let (names, lists, countries) = (self.names.join(", "), admission.lists.load(), admission.countries.load());
         let missing = self.names.iter().find(|name| !lists.contains_key(*name));
         let subject = match (self.subject, missing, countries.as_ref(), client) {
@@ -112,9 +135,12 @@ impl ClientRule {
                 let place = if self.allows { "outside" } else { "in" };
                 return (format!("clients {place} [{names}] get 403"), None);
             }
-            (Subject::Lists, .., Some(client)) => client.to_string(),
+            (Subject::Countries, .., Some(client)) if self.allows && client.is_relay => {
+                return (format!("answers 403: {} {RELAY_HAS_NO_COUNTRY}", client.ip), Some(&COUNTRY_DENIED));
+            }
+            (Subject::Lists, .., Some(client)) => client.ip.to_string(),
             (Subject::Countries, _, Some(countries), Some(client)) => {
-                format!("{client} ({})", countries.of(client).unwrap_or("unreadable"))
+                format!("{} ({})", client.ip, countries.of(client.ip).unwrap_or("unreadable"))
             }
         };
         let refusal = client.and_then(|client| self.refusal(admission, client));

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use super::{echo, greeted, greeter, is_open, line, opening, serve, table, url};
 use crate::bench::{Bench, SOON, until};
 use crate::ports::{at, free};
+use crate::relays::{LISTS, NEIGHBOUR, RELAY, exchange};
 use crate::services::endpoint;
 use crate::upstream::{Upstream, nobody};
 
@@ -206,4 +207,16 @@ async fn a_service_port_is_opened_once_and_needs_no_route() {
     assert_eq!(greeted(at(port)).await.1, "a");
     assert_eq!(bench.control.open_stream_port(Tcp, ip, "db").unwrap(), port);
     assert_ne!(bench.control.open_stream_port(Tcp, ip, "other").unwrap(), port);
+}
+
+#[tokio::test]
+async fn the_allow_list_of_a_tcp_route_admits_a_relay_only_by_name() {
+    let bench = opening(Config::default());
+    bench.control.set_relays(vec![RELAY.into()], Vec::new());
+    let upstream = Upstream::listen(|mut socket| async move { drop(socket.write_all(b"hello").await) }).await;
+    for (list, is_granted) in LISTS {
+        let address = serve(&bench, Tcp, json!({"to": url(&upstream), "allow_clients": list})).await;
+        assert_eq!(exchange(NEIGHBOUR, address, "").await, "hello");
+        assert_eq!(exchange(RELAY, address, "").await == "hello", is_granted, "{list:?}");
+    }
 }

@@ -179,12 +179,15 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Applies the API lock to `rights`.
+    /// Applies the API lock to `rights`. An unlocked API does not take Docker's relay for a private network.
     pub(crate) fn new(api: &Api, client: Client, rights: Result<Rights, ApiError>) -> Self {
         let address = Some(client.peer.ip().to_canonical());
         let rights = match rights {
             Ok(rights) if rights.is_anonymous() && api.lock.is_locked() => {
                 Err(if api.lock.may_be_unlocked() { ApiError::lock_unknown() } else { ApiError::locked() })
+            }
+            Ok(rights) if rights.is_anonymous() && api.sessions.control.is_relayed(client.peer.ip(), api.port) => {
+                Err(refusals::relayed(client.peer.ip()))
             }
             Ok(rights) => {
                 Ok(Rights { address, limits_lists: rights.read != Scope::All && api.lock.is_locked(), ..rights })

@@ -5,6 +5,9 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use roo_proxy::LogThrottle;
+
+use crate::api::ApiError;
 
 /// An address is logged once in this time.
 const WINDOW: Duration = Duration::from_secs(10 * 60);
@@ -46,6 +49,19 @@ impl Refusals {
         }
         window.addresses.len() < ADDRESSES_MAX && window.addresses.insert(address)
     }
+}
+
+/// The refusal of an unlocked API for a caller without a token that comes through Docker's relay. It is logged too.
+pub(super) fn relayed(address: IpAddr) -> ApiError {
+    static THROTTLE: LogThrottle = LogThrottle::new(WINDOW);
+
+    let address = address.to_canonical();
+    let rule = format!("{address} is Docker's relay, which hides the addresses of strangers, so it needs a token");
+    let fix = "send a token, use `docker exec`, or publish the API's port on 127.0.0.1 only";
+    if THROTTLE.allows() {
+        tracing::warn!("the API is unlocked, but {rule}; {fix}");
+    }
+    ApiError::token_needed().hint(format!("{rule}; {fix}"))
 }
 
 #[cfg(test)]

@@ -119,7 +119,6 @@ impl Monitor {
                 fix,
             ));
         }
-        findings.extend(self.relay_errors(selection));
         findings.extend(self.duplicate_findings(&status));
         findings.extend(self.problems_of(&node.to_string(), selection));
         findings.extend(self.failed_ports().into_iter().map(|(_, address, error)| {
@@ -148,6 +147,7 @@ impl Monitor {
 /// Sets the ID of one of a node's [own findings](Monitor::own_findings), which the node has not sent.
 fn with_restored_id(finding: Finding) -> Finding {
     match finding.check.parse() {
+        // Only nodes of 0.11.0 and earlier report this check here.
         Ok(Check::Ingress) => super::doctor::with_relay_id(finding),
         // The other finding of this check, about a daemon that cannot be read, has no subject.
         Ok(Check::Docker) if finding.subject.is_some() => super::volumes::with_id(finding),

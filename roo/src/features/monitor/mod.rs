@@ -124,6 +124,7 @@ impl Monitor {
         health::serve(&monitor);
         status::serve(&monitor);
         doctor::serve(&monitor);
+        monitor.presume_relays();
         context.spawn(doctor::read_published_ports(monitor.clone()));
         connections::serve(&monitor);
         readiness::serve(&monitor);

@@ -22,7 +22,6 @@ pub(crate) mod pause;
 pub(crate) mod placeholders;
 mod prepare;
 pub(crate) mod protections;
-pub(crate) mod relays;
 pub(crate) mod secrets;
 mod state;
 pub(crate) mod stopped;
@@ -80,7 +79,6 @@ struct Channels {
     /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
     applying: Arc<tokio::sync::Mutex<()>>,
     overrides: mpsc::Sender<(LocalOverrides, oneshot::Sender<()>)>,
-    relays: relays::Relays,
 }
 
 /// All routes at one revision, by key.
@@ -113,10 +111,6 @@ impl RouteCache {
         // Both fail only after the store has stopped.
         let _ = self.0.overrides.send((rules, done)).await;
         let _ = is_done.await;
-    }
-
-    pub(crate) fn relays(&self) -> &relays::Relays {
-        &self.0.relays
     }
 
     /// What this node serves now.
@@ -205,11 +199,10 @@ pub(crate) fn publish(
 
     let watches = context.loading.track("routes", Watches::new(&context.store, TableBuilder::PREFIXES));
     let (overrides, override_updates) = mpsc::channel(1);
-    let relays = builder.state.relays.clone();
     essential::spawn(follow(context.store.clone(), watches, builder, visited, override_updates, send));
     history::start(context);
     credentials::start_encrypting(context);
-    let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides, relays }));
+    let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides }));
     Ok(cache)
 }
 
@@ -278,7 +271,6 @@ impl RouteCache {
             state: watch::channel(State::default()).1,
             applying,
             overrides: mpsc::channel(1).0,
-            relays: Arc::default(),
         }))
     }
 }

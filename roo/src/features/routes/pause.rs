@@ -139,12 +139,15 @@ impl Pauses {
     }
 }
 
-/// Two networks overlap only if one contains the other.
+/// Two networks overlap only if one contains the other. They are not aggregated, since a single address may name a relay.
 fn intersection(a: &[IpNet], b: &[IpNet]) -> Vec<IpNet> {
     let within = |list: &[IpNet], outer: &[IpNet]| -> Vec<IpNet> {
         list.iter().filter(|network| outer.iter().any(|outer| outer.contains(*network))).copied().collect()
     };
-    IpNet::aggregate(&[within(a, b), within(b, a)].concat())
+    let mut both = [within(a, b), within(b, a)].concat();
+    both.sort();
+    both.dedup();
+    both
 }
 
 #[cfg(test)]

@@ -31,7 +31,6 @@ pub(crate) struct State {
     pub(super) control: Option<roo_proxy::Control>,
     /// Has the accepted findings. `None` without a node.
     pub(super) store: Option<Store>,
-    pub(super) relays: super::relays::Relays,
     pub(super) revisions: Revisions,
 }
 
@@ -141,7 +140,7 @@ impl State {
             .concat()
         });
         let literals = literals.into_iter().flatten().map(|warning| format!("route {rule} {warning}"));
-        let found = self.relay_warnings(rule).into_iter().chain(found.map(|finding| finding.to_string()));
+        let found = found.map(|finding| finding.to_string());
         closed.into_iter().chain(paused).chain(literals).chain(found).take(WARNINGS_MAX).collect()
     }
 

@@ -13,7 +13,7 @@ use crate::router::target::Target;
 
 /// Whether another version of the rule takes the request.
 pub(super) fn fall_back(context: &mut RequestContext<'_>) -> bool {
-    let (client, request, address) = (context.client, context.request, Some(context.client_ip()));
+    let (client, request, address) = (context.client, context.request, Some(context.client_address()));
     let routes = client.worker.shared.routes.load();
     let rules = context.entry.key.as_ref().and_then(|key| routes.rules_of(&key.origin));
     let next = rules.and_then(|rules| rules.index().fall_back(context.entry, &MatchInput::new(request, &|| address)));

@@ -112,6 +112,7 @@ pub(crate) async fn explain_lookup(
     let files = &Files { is_reported: true.into(), ..Files::of(entry)? };
     let headers = &HeaderEdits::default();
     let changed = Some(target).filter(|target| *target != request.path);
+    let client = client.map(|ip| shared.admission.client(ip));
     let search = Search {
         files,
         shared,

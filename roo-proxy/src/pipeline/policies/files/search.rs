@@ -1,7 +1,6 @@
 //! Walks a route's [list](super::order) for one request. `roo route explain` takes the same walk.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
@@ -18,6 +17,7 @@ use crate::codec::{self, Request};
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
 use crate::message::local_reply::Form;
+use crate::net::client_address::ClientAddress;
 use crate::pipeline::context::RequestContext;
 use crate::route::files::directory::DiskError;
 use crate::route::files::path::{is_script_source, requested};
@@ -36,7 +36,7 @@ pub(super) struct Search<'a> {
     pub(super) headers: &'a HeaderEdits,
     /// The path and query after `strip_prefix` and `rewrite`, if they change it.
     pub(super) changed: Option<&'a str>,
-    pub(super) client: Option<IpAddr>,
+    pub(super) client: Option<ClientAddress>,
     /// The first file that exists and is not served, with the reason.
     pub(super) withheld: OnceLock<(String, Withheld)>,
 }
@@ -56,7 +56,7 @@ pub(super) enum Found<'a> {
 impl<'a> Search<'a> {
     pub(super) fn of(files: &'a Files, context: &'a RequestContext<'_>, changed: Option<&'a str>) -> Search<'a> {
         let (shared, headers) = (&context.client.worker.shared, &context.edits.headers);
-        let (entry, request, client) = (context.entry, context.request, Some(context.client_ip()));
+        let (entry, request, client) = (context.entry, context.request, Some(context.client_address()));
         Search { files, shared, table: None, entry, request, headers, changed, client, withheld: OnceLock::new() }
     }
 

@@ -15,9 +15,8 @@ use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, InPath, Json, Rights};
 use crate::features::monitor::accepted::Acceptances;
-use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::finding::Finding;
 use crate::features::monitor::model::accepted::{Acceptance, AcceptanceList, NewAcceptances};
-use crate::features::routes::relays::is_id_of_machine;
 use crate::input::{json, quote};
 use crate::model::Written;
 use crate::store::{clock, keys};
@@ -54,8 +53,7 @@ pub(super) async fn accept(
         let worst = with_id.min_by_key(|finding| finding.severity).ok_or_else(|| unknown_finding(&id, &findings))?;
         let key = keys::accepted(&id)?;
         let acceptance = Acceptance {
-            // The user has said that the machine does not hide clients, so the lists that are added later are safe too.
-            severity: if is_id_of_machine(&id) { Severity::Error } else { worst.severity },
+            severity: worst.severity,
             id,
             message: worst.message.clone(),
             reason: reason.clone(),

@@ -65,6 +65,7 @@ pub(crate) async fn explain(
     let ports = api.control.stream_ports().into_iter();
     let own = ports.filter(|port| Some((port.transport, port.address.port())) == rule.stream_port());
     let faults = own.filter_map(|port| Some(format!("cannot listen on {}: {}", port.address, port.error?)));
-    body.warnings = Some(warnings(&rule).into_iter().chain(faults).collect());
+    let relay = explained.refusal.and(client).and_then(|client| api.control.explain_relay(client));
+    body.warnings = Some(warnings(&rule).into_iter().chain(faults).chain(relay).collect());
     Ok(body)
 }

@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use roo_docker::{KinError, Publication};
 use serde::{Deserialize, Serialize};
 
-use super::relays::{API_FIX, open_access};
+use super::relays::{MESH, MESH_FIX};
 use super::{Report, Results};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
-use crate::features::routes::relays::{MESH, MESH_FIX};
 use crate::input::address::is_private;
 use crate::model::check::Check;
+
+const API_FIX: &str = "run `roo api lock`, or remove the port from the service's `ports` and use `docker exec`";
 
 /// The settings of one node.
 #[derive(Serialize, Deserialize)]
@@ -69,7 +70,8 @@ impl Exposure {
 
     fn api_finding(&self, node: &Node, is_locked: bool) -> Option<Finding> {
         let api = self.api.filter(|api| !api.ip().is_loopback())?;
-        let access = open_access(self.needs_token);
+        let access =
+            if self.needs_token { "read all keys and routes" } else { "change routes and administer the cluster" };
         let (ingress, host) = match &self.swarm {
             Swarm::Published { ingress, host } => (ingress.contains(&api.port()), host.contains(&api.port())),
             _ => (false, false),
@@ -141,9 +143,8 @@ fn relayed_ports(publication: &Publication, is_mesh: bool) -> Vec<u16> {
 pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut Results) {
     for (node, Report { exposure, .. }) in reports {
         for finding in exposure.api_finding(node, is_locked).into_iter().chain(exposure.ingress_finding()) {
-            // All tasks of a service report its published ports, and a relay's error for the API says more.
-            let is_same_api = |known: &Finding| known.check == Check::Api && known.subject == finding.subject;
-            if !results.findings.iter().any(|known| *known == finding || is_same_api(known)) {
+            // All tasks of a service report its published ports.
+            if !results.findings.contains(&finding) {
                 results.findings.push(finding);
             }
         }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{KinError, Publication};
+use roo_proxy::LogThrottle;
 
 use crate::features::monitor::Monitor;
 use crate::features::monitor::finding::{Finding, Severity};
-use crate::features::routes::relays::Relay;
 use crate::model::check::Check;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+static FAILURE_LOG: LogThrottle = LogThrottle::new(Duration::from_hours(1));
 
 /// A port that clients outside Docker cannot reach.
 pub(crate) struct UnpublishedPort {
@@ -43,18 +44,20 @@ pub(super) fn with_id(finding: Finding) -> Finding {
     finding.acceptable_as(id)
 }
 
-/// Asks Docker until it has said which ports this container has, and then logs the errors of their relays.
+/// Asks Docker until it has said which ports this container has, and which relays forward to them.
 pub(in crate::features::monitor) async fn read(monitor: Arc<Monitor>) {
     loop {
         match monitor.read_publication().await {
             Ok(None) => return,
-            Ok(Some(publication)) if publication.is_complete() => break,
-            Ok(Some(_)) => {}
-            Err(error) => tracing::debug!(%error, "cannot read the published ports; retrying"),
+            Ok(Some(publication)) if publication.is_complete() => return,
+            Err(error) if FAILURE_LOG.allows() => tracing::warn!(
+                %error,
+                "cannot read this container's published ports; until Docker answers, the gateway's address counts as Docker's relay"
+            ),
+            Ok(Some(_)) | Err(_) => {}
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    super::relays::log_errors(monitor).await;
 }
 
 impl Monitor {
@@ -62,15 +65,11 @@ impl Monitor {
     /// again, since a running container can join a network with IPv6.
     pub(super) async fn read_publication(&self) -> Result<Option<Publication>, KinError> {
         let Some(docker) = &self.settings.docker else { return Ok(None) };
-        let Some(publication) = roo_docker::own_ports(docker.host.as_deref(), docker.tls.as_ref()).await? else {
-            return Ok(None);
-        };
+        let publication = roo_docker::own_ports(docker.host.as_deref(), docker.tls.as_ref()).await?;
 
-        let relays = Relay::all_of(&publication, &self.settings.listeners, &self.store);
-        self.control.watch_relays(relays.iter().filter(|relay| !relay.docker.is_mesh()).map(Relay::source));
-        *self.routes.relays().lock() = relays;
-        *self.settings.publication.lock() = Some(publication.clone()).filter(Publication::is_complete);
-        Ok(Some(publication))
+        self.set_relays(publication.as_ref());
+        *self.settings.publication.lock() = publication.clone().filter(Publication::is_complete);
+        Ok(publication)
     }
 
     /// The listeners and route ports of this node that are not published. Empty outside a container.

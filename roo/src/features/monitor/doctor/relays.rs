@@ -1,59 +1,96 @@
-//! Findings about Docker's relays: errors for the strangers that they let in, at an unlocked API or through a list that covers a
-//! relay, and a warning once a visitor has come through one.
-//!
-//! Scripts on the Docker host arrive from a relay's address too, so Roo refuses nobody for it.
+//! Docker's relays, which hide the addresses of visitors: tells the proxy their addresses, and warns once a visitor has come
+//! through one.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::path::PathBuf;
 
-use crate::features::monitor::accepted::Acceptances;
+use roo_docker::{Publication, Relay, RelayKind};
+use roo_proxy::IpNet;
+
+use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::Node;
 use crate::features::monitor::finding::{Finding, Severity};
-use crate::features::monitor::{Monitor, Selection};
-use crate::features::routes::relays::{IPV6, Relay};
-use crate::model::check::Check;
+use crate::input::address::network_text;
+use crate::model::check::{Check, accept_command};
 
-const ROUTES_NAMED_MAX: usize = 5;
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const MESH_FIX: &str = "publish the ports with `mode: host`, as Roo's stack file does";
 
-pub(super) const API_FIX: &str =
-    "run `roo api lock`, or remove the port from the service's `ports` and use `docker exec`";
+/// The names of relays in the IDs and the subjects of findings.
+pub(super) const MESH: &str = "mesh";
+const IPV6: &str = "ipv6";
 
-/// Logs each error once: at the start, or soon after it has appeared.
-pub(super) async fn log_errors(monitor: Arc<Monitor>) {
-    // Until then, the node may lack the API's lock and the routes.
-    while !monitor.store.status().is_ready() || monitor.routes.follow().borrow().is_none() {
-        tokio::time::sleep(READY_POLL_INTERVAL).await;
-    }
+/// In the data directory. It has the network of the routing mesh, which only Docker can tell.
+const MESH_FILE: &str = "routing-mesh";
 
-    let mut logged = Vec::new();
-    loop {
-        let accepted = Acceptances::read(&monitor.store).await;
-        let mut errors = monitor.relay_errors(&Selection::All);
-        errors.retain(|error| !accepted.covers(error));
-        for error in errors.iter().filter(|error| !logged.contains(*error)) {
-            tracing::error!("{}; {}", error.message, error.fix);
+impl Monitor {
+    /// Until Docker answers, every address that may be a relay counts as one. Call it before the proxy opens.
+    pub(in crate::features::monitor) fn presume_relays(&self) {
+        if self.settings.docker.is_none() || !roo_docker::is_in_container() {
+            return;
         }
-        logged = errors;
-        tokio::time::sleep(LOG_INTERVAL).await;
+
+        let mut sources = roo_docker::possible_relays();
+        sources.extend(self.remembered_mesh());
+        self.control.set_relays(sources, Vec::new());
+    }
+
+    /// Takes Docker's answer. Without a publication, this process is in none of the daemon's containers, or on the host's network.
+    pub(super) fn set_relays(&self, publication: Option<&Publication>) {
+        let relays = publication.map_or(&[][..], Publication::relays);
+        let direct_ports = publication.into_iter().flat_map(Publication::direct_tcp_ports).collect();
+        self.control.set_relays(relays.iter().map(Relay::source).collect(), direct_ports);
+        self.remember_mesh(relays.iter().find(|relay| relay.is_mesh()).map(Relay::source));
+    }
+
+    fn mesh_file(&self) -> PathBuf {
+        self.settings.data_dir.join(MESH_FILE)
+    }
+
+    fn remembered_mesh(&self) -> Option<IpNet> {
+        std::fs::read_to_string(self.mesh_file()).ok()?.trim().parse().ok()
+    }
+
+    fn remember_mesh(&self, mesh: Option<IpNet>) {
+        if mesh == self.remembered_mesh() {
+            return;
+        }
+
+        let path = self.mesh_file();
+        let written = match mesh {
+            Some(network) => std::fs::write(&path, format!("{network}\n")),
+            None => std::fs::remove_file(&path),
+        };
+        if let Err(error) = written {
+            tracing::warn!(%error, path = %path.display(), "cannot save the network of the routing mesh for the next start");
+        }
+    }
+
+    /// The warning about a recent request from a relay. The routing mesh has its own warning, which needs no request.
+    pub(super) fn relayed_visitor(&self) -> Option<Finding> {
+        let publication = self.settings.publication.lock().clone().filter(|_| self.control.has_relayed_visitor())?;
+        let listeners = [self.settings.addresses_of("http"), self.settings.addresses_of("https")].concat();
+        let reaches_sites = |relay: &Relay| listeners.iter().any(|address| relay.includes(address.port(), "tcp"));
+        let relay = publication.relays().iter().find(|relay| !relay.is_mesh() && reaches_sites(relay))?;
+
+        let node = Node::own(&self.store.status());
+        let Words { name, effect, test, fix } = Words::of(relay, publication.is_task());
+        let source = network_text(relay.source());
+        let message = format!(
+            "on {node}, {effect} the address {source}, so the addresses of those visitors are hidden from access logs and \
+             rate limits, and allow lists admit them only by naming {source}; a request has come that way in the last \
+             hour, perhaps only from the Docker host itself"
+        );
+        let id = Check::Ingress.finding_id(Some(name), Some(&node.id.to_string()));
+        let fix = format!("{test}, run `{}`. Otherwise {fix}", accept_command(&id));
+
+        let subject = match name {
+            IPV6 => format!("{}/visitors", node.id),
+            _ => format!("{}/{name}/visitors", node.id),
+        };
+        Some(Finding::new(Check::Ingress, Severity::Warning, message, fix).about(subject).acceptable_as(id))
     }
 }
 
-/// What a caller without a token may do while the API is not locked.
-pub(super) fn open_access(needs_token: bool) -> &'static str {
-    if needs_token { "read all keys and routes" } else { "change routes and administer the cluster" }
-}
-
-/// The subject is `NODE/RELAY/WHAT`. The IPv6 relay has `NODE/WHAT`, as the open alarms of 0.10.0 have.
-fn ingress_finding(node: &Node, relay: &Relay, what: &str, finding: Finding) -> Finding {
-    with_id(match relay.name() {
-        IPV6 => finding.about(format!("{}/{what}", node.id)),
-        name => finding.about(format!("{}/{name}/{what}", node.id)),
-    })
-}
-
-/// Derives the ID of an [`ingress_finding`] from its subject.
+/// Derives the ID of a finding about a relay from its subject, which is `NODE/RELAY/WHAT`, or `NODE/WHAT` for the IPv6 relay.
 pub(in crate::features::monitor) fn with_id(finding: Finding) -> Finding {
     let parts: Vec<&str> = finding.subject.iter().flat_map(|subject| subject.split('/')).collect();
     let id = match parts[..] {
@@ -64,92 +101,44 @@ pub(in crate::features::monitor) fn with_id(finding: Finding) -> Finding {
     finding.acceptable_as(id)
 }
 
-impl Monitor {
-    /// The warning about a recent request from a relay. The routing mesh has its own warning, which needs no request.
-    pub(super) fn relayed_visitor(&self) -> Option<Finding> {
-        let relays = self.routes.relays().lock().clone();
-        let reaches_sites =
-            |relay: &&Relay| !relay.docker.is_mesh() && (relay.reaches("http") || relay.reaches("https"));
-        let relay = relays.iter().find(reaches_sites).filter(|_| self.control.has_relayed_visitor())?;
+/// What the warning says about one kind of relay.
+struct Words {
+    name: &'static str,
+    /// Which clients get the relay's address.
+    effect: &'static str,
+    /// How to find out that no visitor is hidden, which Roo cannot see from its container.
+    test: &'static str,
+    /// How to make Docker pass on the addresses of clients.
+    fix: &'static str,
+}
 
-        let node = Node::own(&self.store.status());
-        let message = format!(
-            "on {node}, {}{}, so access logs, rate limits and IP allowlists cannot tell those clients apart; a request has \
-             come that way in the last hour, perhaps only from the Docker host itself",
-            relay.condition(),
-            relay.effect()
-        );
-        let finding = Finding::new(Check::Ingress, Severity::Warning, message, relay.visitor_fix());
-        Some(ingress_finding(&node, relay, "visitors", finding))
-    }
-
-    pub(in crate::features::monitor) fn relay_errors(&self, selection: &Selection) -> Vec<Finding> {
-        let relays = self.routes.relays().lock().clone();
-        let mut errors = Vec::new();
-        for relay in &relays {
-            let node = Node::own(&self.store.status());
-            if *selection == Selection::All {
-                errors.extend(self.open_api(&node, relay));
-                errors.extend(self.trusted_relay(&node, relay));
-            }
-            errors.extend(self.open_routes(&node, relay, selection));
+impl Words {
+    fn of(relay: &Relay, is_task: bool) -> Self {
+        let virtual_machine = |name, effect| Self {
+            name,
+            effect,
+            test: "if only you use this machine's sites",
+            fix: "run Roo on Docker Engine for Linux, or behind a proxy that passes the address on",
+        };
+        match relay.kind() {
+            RelayKind::Desktop => virtual_machine("desktop", "Docker Desktop can give every client"),
+            RelayKind::OrbStack => virtual_machine("orbstack", "OrbStack gives every client"),
+            RelayKind::Rootless => Self {
+                name: "rootless",
+                effect: "if Docker uses its default port forwarding, rootless Docker gives every client",
+                test: "open a site from another machine while `roo tail` runs. If that shows the other machine's address",
+                fix: "change Docker's port forwarding, as \"Rootless Docker and Podman\" in docs/how-to/containers.md shows",
+            },
+            _ => Self {
+                name: IPV6,
+                effect: "if the machine has IPv6, Docker gives every IPv6 client",
+                test: "run `ip -6 address show scope global` on the machine. If that prints nothing",
+                fix: if is_task {
+                    "recreate the network docker_gwbridge with --ipv6, as \"IPv6\" in docs/tutorials/docker-swarm.md shows"
+                } else {
+                    "publish the ports on 0.0.0.0 only, or with Docker 27 or later set `enable_ipv6: true` on Roo's network"
+                },
+            },
         }
-        errors
-    }
-
-    fn open_api(&self, node: &Node, relay: &Relay) -> Option<Finding> {
-        let is_private = crate::input::address::is_private(relay.source().addr());
-        if !relay.reaches("api") || !is_private || self.api_lock.is_locked() {
-            return None;
-        }
-
-        let message = format!(
-            "{node} publishes its API port, and {}{}, which is private: strangers can {} without a token",
-            relay.condition(),
-            relay.effect(),
-            open_access(self.settings.needs_token)
-        );
-        Some(Finding::new(Check::Api, Severity::Error, message, API_FIX).about(node.id))
-    }
-
-    fn trusted_relay(&self, node: &Node, relay: &Relay) -> Option<Finding> {
-        let flags = [
-            self.control.trusted_proxies_cover(relay.source()).then_some("--trusted-proxies"),
-            self.control.proxy_protocol_covers(relay.source()).then_some("--proxy-protocol-from"),
-        ];
-        let flags: Vec<&str> = flags.into_iter().flatten().collect();
-        let api_ports: Vec<u16> = self.settings.addresses_of("api").iter().map(|address| address.port()).collect();
-        let reaches_sites = relay.reaches("http3") || relay.docker.tcp_ports().any(|port| !api_ports.contains(&port));
-        if flags.is_empty() || !reaches_sites {
-            return None;
-        }
-
-        let flags = flags.join(" and ");
-        let condition = relay.condition();
-        let effect = relay.effect();
-        let message =
-            format!("{condition}strangers pass {flags} on {node} and can claim any address, because {effect}");
-        let finding = Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix());
-        Some(ingress_finding(node, relay, "proxies", finding))
-    }
-
-    /// One finding for all routes, since one policy may cover thousands.
-    fn open_routes(&self, node: &Node, relay: &Relay, selection: &Selection) -> Option<Finding> {
-        let mut rules = self.routes.state().rules_open_to(relay, None);
-        rules.retain(|(rule, _)| selection.includes(&rule.to_string()));
-        if rules.is_empty() {
-            return None;
-        }
-
-        let mut named: Vec<String> =
-            rules.iter().take(ROUTES_NAMED_MAX).map(|(rule, list)| format!("{list} on route {rule}")).collect();
-        if rules.len() > ROUTES_NAMED_MAX {
-            named.push(format!("and the lists of {} more", rules.len() - ROUTES_NAMED_MAX));
-        }
-        let condition = relay.condition();
-        let effect = relay.effect();
-        let message = format!("on {node}, {condition}{effect}, so strangers pass {}", named.join(", "));
-        let finding = Finding::new(Check::Ingress, Severity::Error, message, relay.list_fix());
-        Some(ingress_finding(node, relay, "routes", finding))
     }
 }

@@ -262,9 +262,8 @@ async fn route_warnings(
     let opened = state.opening_warnings(before, &rules, |key| rights.may_read(key.as_str())).await;
 
     let closed = rules.iter().filter_map(|rule| state.closed_warning(rule)).take(NAMED_MAX);
-    let relayed = rules.iter().flat_map(|rule| state.relay_warnings(rule)).take(NAMED_MAX);
     let caused = findings.into_iter().filter(|it| it.is_shown(|key| rights.may_read(key.as_str())));
-    closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).chain(relayed).chain(opened).collect()
+    closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).chain(opened).collect()
 }
 
 fn effects(before: &RouteTable, after: &routes::State, rights: &Rights) -> Vec<(RuleKey, Effect)> {

@@ -125,7 +125,7 @@ impl Plan {
         }
 
         let opened = self.state.opening_warnings(&self.table_before, &rules, |key| caller.may_read(key)).await;
-        for warning in rules.iter().flat_map(|rule| self.state.relay_warnings(rule)).chain(opened) {
+        for warning in opened {
             if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
             }
