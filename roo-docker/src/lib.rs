@@ -70,16 +70,16 @@ pub use roo_import::{
     Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors, traefik_differences,
 };
 pub use snapshot::{
-    Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret, Service,
-    Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
+    Exposed, LabelRoute, LocalTask, OtherProxy, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret,
+    Service, Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
 };
 pub use subnets::Subnets;
 pub use translate::{
-    DefaultRule, EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, Transports,
-    convert_traefik_files, translate,
+    Consent, DefaultRule, EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation,
+    Transports, convert_traefik_files, translate,
 };
 pub use volumes::{UnusedVolume, unused_volumes};
-pub use watch::config::Config;
+pub use watch::config::{Config, LabelFeed};
 pub use watch::containers::{
     Containers, Started, follow_containers, follow_containers_with_diagnoses, follow_containers_with_file,
 };

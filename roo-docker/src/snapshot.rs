@@ -301,6 +301,19 @@ pub struct LabelRoute {
     pub label: String,
     /// The label that names the destinations; that of the origin where none does.
     pub to_label: String,
+    /// Set while the user's consent is awaited, if that proxy may have protected the route in a way that Roo cannot see.
+    #[serde(skip)]
+    pub needs_consent: Option<OtherProxy>,
+}
+
+/// A proxy whose labels Roo translates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OtherProxy {
+    /// Its entry points may have middlewares.
+    Traefik,
+    /// It may have htpasswd files.
+    NginxProxy,
 }
 
 /// One destination of a route.

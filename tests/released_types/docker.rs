@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 released! {
     struct Claim { service: &'static str, route: &'static LabelRoute, wish: Option<u8> }
     struct Config {
-        host: Option<String>, tls: Option<Tls>, label_sources: LabelSources, debounce: Duration, tasks_moving: Duration,
+        host: Option<String>, tls: Option<Tls>, label_sources: LabelFeed, debounce: Duration, tasks_moving: Duration,
         tasks_quiet: Duration, subnets: Subnets, resync: Duration, ping: Duration, retry: Duration,
         not_manager_retry: Duration,
     }
@@ -38,9 +38,9 @@ released! {
     struct KinNetwork { own: Endpoint, others: Vec<Endpoint> }
     struct LabelRoute {
         host: String, port: Option<u16>, scheme: String, path: Option<String>, name: Option<String>, is_closed: bool,
-        to: Vec<Target>, settings: Vec<Setting>, label: String, to_label: String,
+        to: Vec<Target>, settings: Vec<Setting>, label: String, to_label: String, needs_consent: Option<OtherProxy>,
     }
-    struct LabelSources { traefik: bool, entry_points: EntryPoints, has_dns_01: bool, nginx_proxy: bool }
+    struct LabelSources { traefik: bool, entry_points: EntryPoints, has_dns_01: bool, nginx_proxy: bool, is_nginx_proxy_public: bool, consent: Consent }
     struct LocalTask { service: String, is_paused: bool }
     struct Outage { service: String, cause: OutageCause, message: String }
     struct PemReader {

@@ -129,6 +129,13 @@ impl LabelRoute {
         format!("{}{}", self.origin(), self.below_origin())
     }
 
+    /// The rule as its key in the store spells it: `shop.example:https/api/;beta`.
+    #[must_use]
+    pub fn key(&self) -> String {
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{}{port}:{}{}", self.host, self.scheme, self.below_origin())
+    }
+
     /// The part of the rule's key that follows the origin: empty, `/api/` or `/api/;beta`.
     #[must_use]
     pub fn below_origin(&self) -> String {

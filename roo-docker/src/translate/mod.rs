@@ -1,5 +1,6 @@
 //! Translates the labels of other proxies into `roo.*` labels, which are then read like any others. Pure.
 
+mod consent;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod inheritance;
@@ -9,6 +10,7 @@ mod traefik;
 
 use std::collections::BTreeMap;
 
+pub use consent::Consent;
 pub use traefik::default_rule::DefaultRule;
 pub use traefik::entry_points::EntryPoints;
 pub use traefik::file::{TraefikConversion, convert_traefik_files};
@@ -29,20 +31,32 @@ pub struct LabelSources {
     pub has_dns_01: bool,
     /// nginx-proxy's `VIRTUAL_*` variables.
     pub nginx_proxy: bool,
+    /// Whether the user has said that a `VIRTUAL_HOST` without a label about authentication is public.
+    pub is_nginx_proxy_public: bool,
+    /// Whose labels publish nothing yet. Only the watchers apply it.
+    pub consent: Consent,
 }
 
 impl std::str::FromStr for LabelSources {
     type Err = String;
 
-    /// Reads a comma-separated list of `traefik`, `nginx-proxy` and `none`.
+    /// Reads a comma-separated list of `traefik`, `nginx-proxy`, `nginx-proxy:public` and `none`.
     fn from_str(list: &str) -> Result<Self, String> {
         let mut sources = Self::default();
         for name in items(list) {
             match name.to_ascii_lowercase().as_str() {
                 "traefik" => sources.traefik = true,
                 "nginx-proxy" => sources.nginx_proxy = true,
+                "nginx-proxy:public" => {
+                    sources.nginx_proxy = true;
+                    sources.is_nginx_proxy_public = true;
+                }
                 "none" | "roo" => {}
-                _ => return Err(format!("unknown label source {name:?}: expected traefik, nginx-proxy or none")),
+                _ => {
+                    return Err(format!(
+                        "unknown label source {name:?}: expected traefik, nginx-proxy, nginx-proxy:public or none"
+                    ));
+                }
             }
         }
         Ok(sources)
@@ -83,12 +97,15 @@ pub fn translate(descriptions: &mut [Description], sources: &LabelSources) -> Tr
     translation
 }
 
-/// [`translate`], then [`crate::read_labels`].
+/// [`translate`], then [`crate::read_labels`]. Routes that wait for the user's [`Consent`] are closed.
 pub(crate) fn read_labels(mut descriptions: Vec<Description>, sources: &LabelSources) -> (Vec<Service>, Vec<Problem>) {
-    let untranslated = translate(&mut descriptions, sources).problems;
-    let (services, mut problems) = conflicts::read_labels(descriptions);
-    problems.extend(untranslated);
+    let translation = translate(&mut descriptions, sources);
+    let (mut services, mut problems) = conflicts::read_labels(descriptions);
+    sources.consent.enforce(&mut services, &translation, &mut problems);
+
+    problems.extend(translation.problems);
     problems.sort();
+    problems.dedup();
     (services, problems)
 }
 

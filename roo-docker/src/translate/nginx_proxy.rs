@@ -10,6 +10,8 @@ use crate::labels::path;
 use crate::snapshot::{Exposed, Problem, Severity};
 
 const HOST: &str = "VIRTUAL_HOST";
+/// As in `roo.routes.<name>.host`.
+pub(super) const ROUTE_NAME: &str = "nginx-proxy";
 
 /// The networks that nginx-proxy admits with `NETWORK_ACCESS=internal`.
 const INTERNAL: &str = "127.0.0.0/8, 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, ::1, fc00::/7";
@@ -53,7 +55,7 @@ pub(super) fn translate(service: &Description, problems: &mut Vec<Problem>) -> O
         }
     }
 
-    let name = "nginx-proxy".to_owned();
+    let name = ROUTE_NAME.to_owned();
     Some(DraftRoute {
         protocol: Some(Protocol::Http),
         router: name.clone(),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use crate::engine::tls::Tls;
 use crate::subnets::Subnets;
 use crate::translate::LabelSources;
@@ -15,7 +17,7 @@ pub struct Config {
     /// How TLS is spoken to it, if it is.
     pub tls: Option<Tls>,
     /// Which other proxies' labels are read.
-    pub label_sources: LabelSources,
+    pub label_sources: LabelFeed,
     /// Services are read at once after an event, but not more often than this. Default 100 ms.
     pub debounce: Duration,
     /// How often tasks are read while some of them come or go: there are no events of tasks. Swarm tells that a task is
@@ -40,7 +42,7 @@ impl Default for Config {
         Self {
             host: None,
             tls: None,
-            label_sources: LabelSources::default(),
+            label_sources: LabelFeed::default(),
             debounce: Duration::from_millis(100),
             tasks_moving: Duration::from_millis(150),
             tasks_quiet: Duration::from_secs(1),
@@ -50,5 +52,35 @@ impl Default for Config {
             retry: Duration::from_millis(250),
             not_manager_retry: Duration::from_secs(10),
         }
+    }
+}
+
+/// The label sources of a watch, which may change while it runs.
+#[derive(Debug, Clone)]
+pub struct LabelFeed(watch::Receiver<Option<LabelSources>>);
+
+impl LabelFeed {
+    /// While `sources` is `None`, a watch publishes no services: it would miss those of other proxies.
+    #[must_use]
+    pub fn new(sources: watch::Receiver<Option<LabelSources>>) -> Self {
+        Self(sources)
+    }
+
+    pub(crate) fn current(&mut self) -> Option<LabelSources> {
+        self.0.borrow_and_update().clone()
+    }
+
+    /// Resolves when the sources have changed since [`Self::current`]. Cancel safe.
+    pub(crate) async fn changed(&mut self) {
+        if self.0.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+impl Default for LabelFeed {
+    /// Only Roo's own labels, for good.
+    fn default() -> Self {
+        Self(watch::channel(Some(LabelSources::default())).1)
     }
 }

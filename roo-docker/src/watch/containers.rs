@@ -181,6 +181,7 @@ async fn follow(
     let mut pause = config.resync;
     let mut networks = BTreeMap::new();
     let mut environments = Environments::default();
+    let mut feed = config.label_sources.clone();
     loop {
         changed.mark_unchanged();
         let began = Instant::now();
@@ -189,16 +190,21 @@ async fn follow(
             Err(error) => return error,
         };
 
+        let Some(label_sources) = feed.current() else {
+            feed.changed().await;
+            continue;
+        };
+
         served.retain(&mut listed);
-        if config.label_sources.nginx_proxy
+        if label_sources.nginx_proxy
             && let Err(error) = environments.fill(engine, &mut listed).await
         {
             return error;
         }
-        if let Err(error) = podman::complete(engine, &mut listed, &config.label_sources).await {
+        if let Err(error) = podman::complete(engine, &mut listed, &label_sources).await {
             return error;
         }
-        details.fill(engine, &mut listed, &config.label_sources).await;
+        details.fill(engine, &mut listed, &label_sources).await;
         network_mode::share_addresses(&mut listed);
 
         let bridges = bridges(engine, &listed, &mut networks).await;
@@ -209,7 +215,7 @@ async fn follow(
             host: network_mode::host_address(config.host.as_deref(), &listed, &bridges),
             bridges,
             signalled,
-            label_sources: config.label_sources.clone(),
+            label_sources,
             is_podman: engine.is_podman(),
         };
 
@@ -225,6 +231,7 @@ async fn follow(
                 sleep_until(began + config.debounce).await;
                 pause = SETTLE.min(config.resync);
             }
+            () = feed.changed() => {}
             () = sleep(if exited.is_waiting() { SETTLE } else { pause }) => pause = config.resync,
         }
     }

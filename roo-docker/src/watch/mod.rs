@@ -251,6 +251,7 @@ impl Pilot {
                 }
                 Ok(()) = self.also.changed() => {}
                 Ok(()) = self.told_images.changed() => return None,
+                () = self.config.label_sources.changed() => return None,
                 () = sleep(pause) => {}
                 () = sleep_until(until) => return None,
             }
@@ -272,13 +273,20 @@ impl Pilot {
 
     /// Reads all services with their tasks and publishes what they ask for.
     async fn sync(&mut self, engine: &Engine) -> Result<(), EngineError> {
-        let ListedServices { mut descriptions, statuses, next_images } = engine.services().await?;
+        // The list comes first, so that a daemon that fails is reported while the sources are unknown.
+        let (ListedServices { mut descriptions, statuses, next_images }, sources) = loop {
+            let listed = engine.services().await?;
+            match self.config.label_sources.current() {
+                Some(sources) => break (listed, sources),
+                None => self.config.label_sources.changed().await,
+            }
+        };
         let told = self.told_images.borrow_and_update().clone();
         let images = self.images.fill(engine, &mut descriptions, &told).await;
         let updating =
             descriptions.iter().filter(|service| service.updating).map(|service| service.id.clone()).collect();
         let off = descriptions.iter().filter(|service| service.is_off).map(|service| service.id.clone()).collect();
-        let (mut services, problems) = translate::read_labels(descriptions, &self.config.label_sources);
+        let (mut services, problems) = translate::read_labels(descriptions, &sources);
         crate::snapshot::task_images::set_next(&mut services, &next_images);
         self.seen = Seen { services, problems, updating, statuses, off, images, at: Some(unix_ms()) };
         self.sync_tasks(engine).await

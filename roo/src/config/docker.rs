@@ -1,8 +1,10 @@
-//! The Docker engine: where it listens, and how it is spoken to.
+//! The Docker engine: where it listens, how it is spoken to, and whose labels are read.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 
-use roo_docker::{EntryPoints, LabelSources, Tls};
+use roo_docker::{DefaultRule, EntryPoints, LabelSources, Tls, Transports};
+use serde::{Deserialize, Serialize};
 
 use super::Reader;
 use crate::input::boolean;
@@ -36,13 +38,61 @@ pub(super) fn read(reader: &mut Reader<'_>) -> DockerAt {
     DockerAt { host, tls }
 }
 
-pub(super) fn label_sources(reader: &mut Reader<'_>) -> LabelSources {
-    let sources: LabelSources = reader.read("labels-from", str::parse).unwrap_or_default();
-    let entry_points: EntryPoints = reader.read("traefik-entrypoints", str::parse).unwrap_or_default();
-    let entry_points = entry_points.exposed_by_default(reader.value("traefik-exposed-by-default", boolean));
-    let entry_points = entry_points.with_default_rule(reader.read("traefik-default-rule", str::parse));
-    let entry_points = entry_points.with_transports(reader.read("traefik-transports", str::parse).unwrap_or_default());
-    LabelSources { entry_points, has_dns_01: reader.read("acme-dns", |_| Ok(())).is_some(), ..sources }
+/// The settings about other proxies' labels, as they were written. The cluster stores them, so new fields need a default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LabelSettings {
+    pub(crate) labels_from: Option<String>,
+    pub(crate) traefik_entrypoints: Option<String>,
+    traefik_exposed_by_default: Option<bool>,
+    traefik_default_rule: Option<String>,
+    traefik_transports: Option<String>,
+}
+
+impl LabelSettings {
+    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+        Self {
+            labels_from: reader.read("labels-from", checked::<LabelSources>),
+            traefik_entrypoints: reader.read("traefik-entrypoints", checked::<EntryPoints>),
+            traefik_exposed_by_default: reader.read("traefik-exposed-by-default", boolean),
+            traefik_default_rule: reader.read("traefik-default-rule", checked::<DefaultRule>),
+            traefik_transports: reader.read("traefik-transports", checked::<Transports>),
+        }
+    }
+
+    /// These settings, with the `stored` ones in place of those that a deployment has forgotten.
+    pub(crate) fn or(&self, stored: &Self) -> Self {
+        let own = self.clone();
+        let traefik_entrypoints = own.traefik_entrypoints.or_else(|| stored.traefik_entrypoints.clone());
+        // Beside --labels-from, a missing --traefik-exposed-by-default is meant, and must close those sites.
+        let stored = if own.labels_from.is_some() { Self::default() } else { stored.clone() };
+        Self {
+            labels_from: own.labels_from.or(stored.labels_from),
+            traefik_entrypoints,
+            traefik_exposed_by_default: own.traefik_exposed_by_default.or(stored.traefik_exposed_by_default),
+            traefik_default_rule: own.traefik_default_rule.or(stored.traefik_default_rule),
+            traefik_transports: own.traefik_transports.or(stored.traefik_transports),
+        }
+    }
+
+    /// # Errors
+    /// If a later release has stored a value that this one does not know.
+    pub(crate) fn sources(&self) -> Result<LabelSources, String> {
+        let entry_points = parsed::<EntryPoints>(self.traefik_entrypoints.as_deref())?
+            .unwrap_or_default()
+            .exposed_by_default(self.traefik_exposed_by_default == Some(true))
+            .with_default_rule(parsed(self.traefik_default_rule.as_deref())?)
+            .with_transports(parsed(self.traefik_transports.as_deref())?.unwrap_or_default());
+        Ok(LabelSources { entry_points, ..parsed(self.labels_from.as_deref())?.unwrap_or_default() })
+    }
+}
+
+fn checked<T: FromStr<Err = String>>(text: &str) -> Result<String, String> {
+    text.parse::<T>().map(|_| text.to_owned())
+}
+
+fn parsed<T: FromStr<Err = String>>(text: Option<&str>) -> Result<Option<T>, String> {
+    text.map(str::parse).transpose()
 }
 
 fn refused(reader: &mut Reader<'_>, mistake: &str) -> DockerAt {

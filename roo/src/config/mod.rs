@@ -50,7 +50,7 @@ pub(crate) use credentials::{
 };
 pub(crate) use dashboard::DashboardLogin;
 pub(crate) use discovery::DiscoveryConfig;
-pub(crate) use docker::DockerAt;
+pub(crate) use docker::{DockerAt, LabelSettings};
 pub(crate) use failover::FailoverConfig;
 use file::ConfigFile;
 pub(crate) use legacy::LegacyConfig;
@@ -187,7 +187,9 @@ pub(crate) struct Config {
     pub(crate) apply: Option<PathBuf>,
     pub(crate) swarm: bool,
     pub(crate) docker: DockerAt,
-    pub(crate) label_sources: roo_docker::LabelSources,
+    pub(crate) label_settings: LabelSettings,
+    /// Whether `--acme-dns` is set.
+    pub(crate) has_dns_01: bool,
     pub(crate) discovery: DiscoveryConfig,
     pub(crate) legacy: LegacyConfig,
     pub(crate) debug: bool,
@@ -328,7 +330,8 @@ impl Config {
             swarm: reader.read("swarm", boolean).unwrap_or(is_original_stack),
             legacy: legacy::read(reader),
             docker: docker::read(reader),
-            label_sources: docker::label_sources(reader),
+            label_settings: LabelSettings::read(reader),
+            has_dns_01: reader.read("acme-dns", |_| Ok(())).is_some(),
             discovery: discovery::read(reader),
             debug: reader.value("debug", boolean),
             published_https: published_https(surroundings, &mut warnings),

@@ -372,10 +372,10 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .text().also(&["docker-cert-file"]),
     DOCKER.setting("docker-key", "FILE", "PEM file with the private key of --docker-cert")
         .text().also(&["docker-key-file"]),
-    DOCKER.setting("labels-from", "PROXIES", "Also create routes from the labels of these proxies: traefik, nginx-proxy; the same on all nodes")
-        .list().see("../how-to/migrate-from-traefik.md"),
-    DOCKER.setting("traefik-entrypoints", "LIST", "What Traefik's entry points mean, as in web=redirect,websecure=https+sso@file,db=tcp:5432,metrics=off")
-        .list().if_unset("by their names"),
+    DOCKER.setting("labels-from", "PROXIES", "Also create routes from the labels of these proxies: traefik, nginx-proxy, nginx-proxy:public, or none; the cluster stores it")
+        .list().if_unset("as stored").see("../how-to/migrate-from-traefik.md"),
+    DOCKER.setting("traefik-entrypoints", "LIST", "What Traefik's entry points mean, as in web=redirect,websecure=https+sso@file,db=tcp:5432,metrics=off, or none; the cluster stores it")
+        .list().if_unset("as stored"),
     DOCKER.setting("traefik-default-rule", "TEMPLATE", "The rule of Traefik routers that have none, as in Traefik's defaultRule")
         .text().see("../reference/traefik.md#default-rule"),
     DOCKER.setting("traefik-transports", "LIST", "What Traefik's serversTransports mean, as in default=insecure,slow=response:5m")

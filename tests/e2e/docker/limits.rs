@@ -43,7 +43,11 @@ async fn the_worst_label_sets_are_refused_by_a_node_with_capped_memory() -> Resu
         let daemon =
             Daemon::start(&context, "manager", State { services, tasks: vec![task("web", 1)], ..State::default() })?;
         let node = Start::new(&context, "node").under(["prlimit", "--data=1073741824"].map(str::to_owned));
-        let node = node.args(daemon.args()).args(["--labels-from", "traefik"]).spawn().await?;
+        let node = node
+            .args(daemon.args())
+            .args(["--labels-from", "traefik", "--traefik-entrypoints", "none"])
+            .spawn()
+            .await?;
         answers(&node, "shop.test", &[("/", false, "1")]).await?;
         until("each service is reported, and gets no route", async || {
             let status = node.api.status().await?;

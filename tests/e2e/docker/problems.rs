@@ -6,7 +6,6 @@ use tokio::net::TcpListener;
 use super::daemon::{Daemon, PORT, State, address, backends, container, isolated, serve};
 use super::stopped::{has_no_problem, labelled, prints};
 use super::{ask, served_by};
-use crate::support::cli::ok;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::{Result, ensure};
@@ -91,26 +90,18 @@ async fn a_refused_connection_is_reported_with_its_address_and_a_fix_that_fits()
 }
 
 #[tokio::test]
-async fn unread_password_files_and_a_sleeping_auth_service_get_a_warning() -> Result<()> {
+async fn a_sleeping_auth_service_gets_a_warning() -> Result<()> {
     isolated(async {
         let context = Context::new();
-        let mut containers = vec![
-            container("wiki", "unused", 1),
-            container("shop", "unused", 2),
+        let containers = vec![
             labelled(container("auth", "auth.test", 3), &[("roo.scale", "0..1")]),
             labelled(container("app", "app.test", 4), &[("roo.auth.forward", "http://auth:8080/verify")]),
         ];
-        for (index, host, labels) in [(0, "wiki", json!({})), (1, "shop", json!({ "roo.auth": "none" }))] {
-            containers[index]["Labels"] = labels;
-            containers[index]["Env"] = json!([format!("VIRTUAL_HOST={host}.test"), "HTTPS_METHOD=nohttps"]);
-        }
         let daemon = Daemon::start(&context, "docker", State { containers, is_worker: true, ..State::default() })?;
-        let node =
-            Start::new(&context, "node").args(daemon.args()).args(["--labels-from", "nginx-proxy"]).spawn().await?;
+        let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
         let sleeping = "service auth may scale to zero, but route app.test:http uses it for forward auth";
-        prints(&node, &["status"], &["htpasswd", "Without either label: wiki\n", sleeping]).await?;
+        prints(&node, &["status"], &[sleeping]).await?;
         prints(&node, &["doctor", "--skip", "dns"], &[sleeping]).await?;
-        ensure!(node.process.output().contains("htpasswd") && ok(&node, &["route", "ls"]).await?.contains("shop.test"));
         Ok(())
     })
     .await

@@ -168,7 +168,11 @@ async fn roo_answers_as_traefik_does() -> Result<()> {
             &format!("--entrypoints.web.address={traefik_address}"),
         ]);
         let traefik = Process::spawn(command, &context.path("traefik.log"))?;
-        let node = Start::new(&context, "node").args(daemon.args()).args(["--labels-from", "traefik"]).spawn().await?;
+        let node = Start::new(&context, "node")
+            .args(daemon.args())
+            .args(["--labels-from", "traefik", "--traefik-entrypoints", "none"])
+            .spawn()
+            .await?;
         until("both proxies have the routes", async || {
             let checked = node.api.get("/roo/v1/swarm").await?.json()?;
             let wanted =
@@ -217,7 +221,12 @@ async fn swarm_services_and_nginx_proxy_variables_are_served() -> Result<()> {
         let tasks = vec![task("shop", 1), task("wiki", 2)];
         let state = State { services: vec![shop, wiki], tasks, containers: vec![blog], ..State::default() };
         let daemon = Daemon::start(&context, "manager", state)?;
-        let start = Start::new(&context, "node").args(daemon.args()).args(["--labels-from", "traefik,nginx-proxy"]);
+        let start = Start::new(&context, "node").args(daemon.args()).args([
+            "--labels-from",
+            "traefik,nginx-proxy:public",
+            "--traefik-entrypoints",
+            "none",
+        ]);
         let node = start.spawn().await?;
         served_by(&node, "wiki.test", 2).await?;
         served_by(&node, "blog.test", 11).await?;

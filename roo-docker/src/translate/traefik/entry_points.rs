@@ -208,17 +208,17 @@ impl ListItem {
 impl std::str::FromStr for EntryPoints {
     type Err = String;
 
-    /// Reads a list such as `public=https+sso@file, admin=https:8443, web=redirect, db=tcp:5432`.
+    /// Reads a list such as `public=https+sso@file, admin=https:8443, web=redirect, db=tcp:5432`, or `none`.
     fn from_str(list: &str) -> Result<Self, String> {
         let invalid = |item| {
             format!(
                 "invalid entry point {item:?}: expected NAME=https, NAME=http:8080, NAME=https+MIDDLEWARE@file, NAME=tcp:5432, \
-                 NAME=udp:53, NAME=redirect or NAME=off"
+                 NAME=udp:53, NAME=redirect, NAME=off or none"
             )
         };
 
         let mut entry_points = Self::default();
-        for item in items(list) {
+        for item in items(list).filter(|item| !item.eq_ignore_ascii_case("none")) {
             let ListItem { name, meaning, middlewares } = ListItem::parse(item).ok_or_else(|| invalid(item))?;
             entry_points.middlewares.entry(name.clone()).or_default().extend(middlewares);
             entry_points.meanings.insert(name, meaning);

@@ -57,22 +57,8 @@ pub(crate) fn start(
     let Context { config, store, loading, vault, control, shutdown, handover, tasks, .. } = context;
 
     let swarm = config.swarm.then(|| {
-        if config.label_sources.traefik && !config.trusted_proxies.is_empty() {
-            tracing::warn!("{}", roo_docker::TRAEFIK_CLIENT_ADDRESS);
-        }
-        if config.label_sources.nginx_proxy {
-            tracing::warn!("{}", docker::NGINX_PROXY_PASSWORDS);
-        }
         departure::follow_swarm(store, config.docker.clone());
-        docker::publish(
-            config.docker.clone(),
-            config.label_sources.clone(),
-            &config.data_dir,
-            store.clone(),
-            vault.clone(),
-            routes,
-            shutdown.clone(),
-        )
+        docker::publish(config, store.clone(), vault.clone(), routes, shutdown.clone())
     });
 
     let scaled = docker::scale::start(store, control, swarm.as_ref(), &config.docker, shutdown);

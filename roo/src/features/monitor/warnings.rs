@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use super::Monitor;
 use super::accepted::Acceptances;
 use super::finding::{Finding, Severity};
-use crate::features::discovery::docker::{NGINX_PROXY_PASSWORDS, SwarmState, service_of};
+use crate::features::discovery::docker::service_of;
 use crate::model::check::Check;
 use crate::store::keys;
-
-const SERVICES_NAMED_MAX: usize = 10;
 
 impl Monitor {
     /// The forward auth services that may scale to zero. A subrequest does not wake a service.
@@ -37,22 +35,9 @@ impl Monitor {
     }
 
     /// The warnings about Docker's services for `roo status`, of those that `may_list` accepts.
-    pub(crate) async fn service_warnings(
-        &self,
-        may_list: impl Fn(&str) -> bool,
-        accepted: &Acceptances,
-    ) -> Vec<String> {
+    pub(crate) fn service_warnings(&self, may_list: impl Fn(&str) -> bool, accepted: &Acceptances) -> Vec<String> {
         let is_shown = |it: &Finding| it.subject.as_deref().is_some_and(&may_list) && !accepted.covers(it);
         let sleeping = self.sleeping_auth_services().into_iter().filter(is_shown);
-        let mut warnings: Vec<String> = sleeping.map(|it| format!("{}; {}", it.message, it.fix)).collect();
-        let mut open =
-            SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await.open_virtual_hosts;
-        open.retain(|service| may_list(service));
-        if !open.is_empty() {
-            let more = open.split_off(open.len().min(SERVICES_NAMED_MAX)).len();
-            open.extend((more > 0).then(|| format!("{more} more")));
-            warnings.push(format!("{NGINX_PROXY_PASSWORDS}. Without either label: {}", open.join(", ")));
-        }
-        warnings
+        sleeping.map(|it| format!("{}; {}", it.message, it.fix)).collect()
     }
 }

@@ -358,6 +358,11 @@ pub(crate) fn swarm_report() -> Key {
     known(format!("{SWARM_PREFIX}report"))
 }
 
+/// The key of the settings about other proxies' labels.
+pub(crate) fn label_settings() -> Key {
+    known(LABEL_SETTINGS.to_owned())
+}
+
 /// The key under which a writer of routes from labels lists those of stopped services: `swarm`, or a node for its containers.
 pub(crate) fn stopped(writer: &str) -> Key {
     known(format!("{STOPPED_PREFIX}{writer}"))

@@ -105,6 +105,8 @@ table! {
     IMAGE_PREFIX = "com.roo.image:", Plain, Roo, Copied, 1;
     /// `report`: label problems and service outages, from the holder of the lock `swarm`.
     SWARM_PREFIX = "com.roo.swarm.", Plain, Roo, Skipped, 1;
+    /// `--labels-from` and the settings for Traefik, from the node that has started with them last.
+    LABEL_SETTINGS = "com.roo.label-settings", Plain, Roo, Copied, 9;
     /// `swarm` or `<node>`: the routes of stopped services or containers, from the writer of these routes, bound to its lease.
     STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 6;
     /// Reported problems and undelivered notifications, from the holder of the lock `notify`.

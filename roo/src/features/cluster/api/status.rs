@@ -119,7 +119,7 @@ async fn warnings(api: &ClusterApi, rights: &Rights, accepted: &Acceptances) -> 
         api.routes.state().all_warnings(|key| rights.may_read(key.as_str())).await;
 
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
-    let of_services = api.monitor.service_warnings(may_list, accepted).await;
+    let of_services = api.monitor.service_warnings(may_list, accepted);
     route_warnings.extend_from_slice(&of_services);
     other_warnings.extend(of_services);
 

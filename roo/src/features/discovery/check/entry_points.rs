@@ -131,7 +131,9 @@ impl Traefik {
                 .then(|| [format!("{name}={meaning}")].into_iter().chain(middlewares).collect::<Vec<_>>().join("+"))
         };
         let items: Vec<String> = self.entry_points.iter().filter_map(item).collect();
-        let list = (!items.is_empty()).then(|| format!("--traefik-entrypoints {}", items.join(",")));
+        // Entry points that are in a file which was not read may have middlewares.
+        let list = if items.is_empty() { "none".to_owned() } else { items.join(",") };
+        let list = (!self.entry_points.is_empty()).then(|| format!("--traefik-entrypoints {list}"));
         let exposed = (self.is_exposed_by_default == Some(true)).then(|| "--traefik-exposed-by-default".to_owned());
         let rule = self.default_rule.as_ref().filter(|rule| rule.parse::<DefaultRule>().is_ok());
         let rule = rule.map(|rule| format!("--traefik-default-rule '{}'", rule.replace('\'', r"'\''")));

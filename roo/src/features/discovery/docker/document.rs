@@ -175,8 +175,7 @@ impl<'a> RuleBuilder<'a> {
 
 /// The rule as a key has it: `shop.example:8443:https`, `shop.example:https/api/`.
 pub(crate) fn rule(asked: &LabelRoute) -> String {
-    let port = asked.port.map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{}{port}:{}{}", asked.host, asked.scheme, asked.below_origin())
+    asked.key()
 }
 
 /// The key of the rule. `None`: it is no rule.

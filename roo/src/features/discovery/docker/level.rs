@@ -85,3 +85,7 @@ pub(super) fn withhold_unsupported(
         }
     }
 }
+
+#[cfg(test)]
+#[path = "pinned_level_test.rs"]
+mod tests;

@@ -14,6 +14,7 @@ mod document;
 mod exposure;
 mod images;
 mod instances;
+mod label_sources;
 mod level;
 mod local;
 mod origin_tls;
@@ -32,17 +33,16 @@ mod task_events;
 pub(crate) mod version;
 mod writer;
 
-use std::path::Path;
 use std::sync::Arc;
 
-use roo_docker::{Diagnoses, LabelSources, Outage, Service, Snapshot, State};
+use roo_docker::{Diagnoses, Outage, Service, Snapshot, State};
 use roo_kv::{Revision, Store};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::instances::service_of;
 use super::registrar::Registrar;
-use crate::config::DockerAt;
+use crate::config::{Config, DockerAt};
 use crate::features::discovery::model::{self as services, DockerView};
 use crate::features::routes::stopped::Stopped;
 use crate::features::routes::{self, RouteCache};
@@ -57,10 +57,11 @@ pub(crate) use desired_rules::{Conflict, DesiredRules, StoredRules};
 pub(crate) use document::rule as rule_of;
 use images::Images;
 pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, awaited_after, container_host, is_awaited};
+use label_sources::SourceSettings;
 pub(crate) use local::Local;
 pub(crate) use origins::{Near, own_tasks};
 pub(crate) use pem::install_pem_reader;
-pub(crate) use report::{NGINX_PROXY_PASSWORDS, Report, outage_problem};
+pub(crate) use report::{Report, outage_problem};
 use writer::Writer;
 
 /// Begins the `source` of routes that come from labels; the service's name follows.
@@ -239,17 +240,17 @@ impl SwarmState {
 
 /// Watches the engine and keeps the routes in the store as the labels say, until `shutdown`.
 pub(super) fn publish(
-    DockerAt { host, tls }: DockerAt,
-    label_sources: LabelSources,
-    data_dir: &Path,
+    node: &Config,
     store: Store,
     vault: Arc<Vault>,
     routes: &RouteCache,
     shutdown: CancellationToken,
 ) -> SwarmState {
-    let config = roo_docker::Config { host, tls, label_sources, ..roo_docker::Config::default() };
+    let DockerAt { host, tls } = node.docker.clone();
+    let settings = SourceSettings::new(node, store.clone(), vault.clone());
+    let config = roo_docker::Config { host, tls, label_sources: settings.feed(), ..roo_docker::Config::default() };
     let (containers, plain_diagnoses) =
-        roo_docker::follow_containers_with_diagnoses(config.clone(), data_dir.join(SERVED_FILE), shutdown.clone());
+        roo_docker::follow_containers_with_diagnoses(config.clone(), node.data_dir.join(SERVED_FILE), shutdown.clone());
     let started = containers.started.clone();
     essential::spawn(task_events::mark(containers.stopping, Registrar::new(store.clone()), shutdown.clone()));
     essential::spawn(paused::follow(containers.snapshots.clone(), Registrar::new(store.clone())));
@@ -277,6 +278,8 @@ pub(super) fn publish(
         plain_diagnoses,
         loaded_instances,
     };
+
+    essential::spawn(shutdown.clone().run_until_cancelled_owned(settings.run([swarm.services(), swarm.containers()])));
 
     let container_writer = ContainerWriter::new(&swarm, vault.clone(), plain_sender, addresses, loaded);
     essential::spawn(shutdown.clone().run_until_cancelled_owned(container_writer.run()));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roo_discovery::Instance;
-use roo_docker::{Diagnosis, LabelRoute, Outage, OutageCause, Snapshot, State};
+use roo_docker::{Diagnosis, Outage, OutageCause, Snapshot, State};
 use roo_kv::{ReadLevel, Scan, Store};
 use roo_proxy::Origin;
 use serde::{Deserialize, Serialize};
@@ -25,10 +25,6 @@ const LIST_BYTES_MAX: usize = 125 * 1024;
 /// The labels may be meant for another Roo cluster on the same engine, such as an internal one.
 const PUBLISHES: &str = "that publishes the site through this Roo cluster";
 
-/// The warning for routes from `VIRTUAL_HOST`.
-pub(crate) const NGINX_PROXY_PASSWORDS: &str = "Roo does not read nginx-proxy's htpasswd files, so a site that they \
-    protect is open: give its service the label roo.auth.basic, or roo.auth=none if it is public";
-
 /// What is wrong with services and their labels.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -42,8 +38,6 @@ pub(crate) struct Report {
     on_hold: Vec<(String, String)>,
     /// The stopped services that are followed only for the routes in their labels.
     stopped: Vec<String>,
-    /// The services with a route from `VIRTUAL_HOST` whose labels say nothing about authentication.
-    pub(crate) open_virtual_hosts: Vec<String>,
     /// The services whose labels name a port that their image does not expose, each with a clause about the exposed ports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     exposed_ports: Vec<(String, String)>,
@@ -59,11 +53,6 @@ impl Report {
             .services
             .iter()
             .flat_map(|service| service.faulty.iter().map(|route| (document::rule(route), service.name.clone())));
-        let is_open_virtual_host = |route: &LabelRoute| {
-            let decides = |field: &str| field.starts_with("auth") || field == "policies";
-            route.label.starts_with("roo.routes.nginx-proxy.") && !route.settings.iter().any(|it| decides(&it.field))
-        };
-        let open = snapshot.services.iter().filter(|service| service.routes.iter().any(is_open_virtual_host));
         let stopped = snapshot
             .services
             .iter()
@@ -78,7 +67,6 @@ impl Report {
             outages: current.filter_map(|service| service.reported_outage().cloned()).collect(),
             failed_updates: Vec::new(),
             on_hold: on_hold.collect(),
-            open_virtual_hosts: open.map(|service| service.name.clone()).collect(),
             affected_rules: BTreeSet::new(),
         }
     }
@@ -136,7 +124,6 @@ impl Report {
         limit(&mut self.on_hold);
         limit(&mut self.stopped);
         limit(&mut self.exposed_ports);
-        limit(&mut self.open_virtual_hosts);
         (self != Self::default()).then(|| json!(self).to_string().into())
     }
 
@@ -146,7 +133,6 @@ impl Report {
         self.outages.extend(other.outages);
         self.on_hold.extend(other.on_hold);
         self.stopped.extend(other.stopped);
-        self.open_virtual_hosts.extend(other.open_virtual_hosts);
         self.exposed_ports.extend(other.exposed_ports);
     }
 
@@ -178,7 +164,8 @@ impl Report {
 impl From<&roo_docker::Problem> for LabelProblem {
     fn from(problem: &roo_docker::Problem) -> Self {
         let roo_docker::Problem { service, label, message, severity } = problem.clone();
-        Self { service, label, message, severity: Some(name_of(severity)), ..Self::default() }
+        let (cause, fix) = problem.awaited_consent().map(|(cause, fix)| (cause.to_owned(), fix.to_owned())).unzip();
+        Self { service, label, message, severity: Some(name_of(severity)), cause, fix, origin: None }
     }
 }
 

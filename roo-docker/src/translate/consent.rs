@@ -1,0 +1,131 @@
+//! Closes the routes from another proxy's labels until the user has said what that proxy protected elsewhere.
+//!
+//! Labels show neither the middlewares of Traefik's entry points nor nginx-proxy's htpasswd files. Without this rule, a site that
+//! only those protect would be served to everybody.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use roo_proxy::RuleKey;
+
+use super::Translation;
+use crate::labels::native;
+use crate::snapshot::{LabelRoute, OtherProxy, Problem, Service, Setting, SettingValue, Severity};
+
+const CLOSED: &str = "closed";
+
+impl OtherProxy {
+    const ALL: [Self; 2] = [Self::Traefik, Self::NginxProxy];
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Traefik => "traefik.enable",
+            Self::NginxProxy => "VIRTUAL_HOST",
+        }
+    }
+
+    fn cause(self) -> &'static str {
+        match self {
+            Self::Traefik => {
+                "its Traefik routers are closed, because Roo does not know whether Traefik's entry points have middlewares, \
+                 such as a login"
+            }
+            Self::NginxProxy => {
+                "its VIRTUAL_HOST is closed, because Roo does not know whether an htpasswd file of nginx-proxy protects it"
+            }
+        }
+    }
+
+    fn fix(self) -> &'static str {
+        match self {
+            Self::Traefik => {
+                "start Roo with ROO_TRAEFIK_ENTRYPOINTS=none if they have none, or else name them, as in \
+                 --traefik-entrypoints websecure=https+sso@file"
+            }
+            Self::NginxProxy => {
+                "give the service the label roo.auth.basic, or roo.auth=none if it is public; to serve all services \
+                 without such a label, start Roo with ROO_LABELS_FROM=nginx-proxy:public"
+            }
+        }
+    }
+
+    fn message(self) -> String {
+        format!("{}; {}", self.cause(), self.fix())
+    }
+}
+
+impl Problem {
+    /// The cause and the fix, if the service is closed until the user says what another proxy protected.
+    #[must_use]
+    pub fn awaited_consent(&self) -> Option<(&'static str, &'static str)> {
+        let is_meant = |proxy: &OtherProxy| self.label == proxy.label() && self.message == proxy.message();
+        OtherProxy::ALL.into_iter().find(is_meant).map(|proxy| (proxy.cause(), proxy.fix()))
+    }
+}
+
+/// Whose labels publish nothing yet. By default, all publish.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Consent {
+    /// The proxies about which the user has said nothing.
+    pub awaited: BTreeSet<OtherProxy>,
+    /// The rules that a release without this check has published, each with its service.
+    pub published: Arc<BTreeSet<(String, RuleKey)>>,
+}
+
+impl Consent {
+    /// The proxies whose labels are published already, which counts as the user's consent.
+    #[must_use]
+    pub fn implied_by(&self, services: &[Service]) -> BTreeSet<OtherProxy> {
+        let routes = services.iter().flat_map(|service| service.routes.iter().map(move |route| (service, route)));
+        let implied = routes.filter_map(|(service, route)| {
+            let proxy = route.needs_consent.filter(|proxy| self.awaited.contains(proxy))?;
+            self.published.contains(&(service.name.clone(), route.key().parse().ok()?)).then_some(proxy)
+        });
+        implied.collect()
+    }
+
+    /// Closes the translated routes that wait for the user's consent, and reports their services.
+    pub(super) fn enforce(&self, services: &mut [Service], translation: &Translation, problems: &mut Vec<Problem>) {
+        if self.awaited.is_empty() {
+            return;
+        }
+
+        for service in services.iter_mut() {
+            let Some(added) = translation.labels.get(&service.name) else { continue };
+            for route in service.routes.iter_mut().filter(|route| added.contains_key(&route.label)) {
+                route.needs_consent = consent_needed(route);
+            }
+        }
+
+        let awaited = &self.awaited - &self.implied_by(services);
+        for service in services {
+            for route in &mut service.routes {
+                let Some(proxy) = route.needs_consent.filter(|proxy| awaited.contains(proxy)) else { continue };
+                let label = proxy.label().to_owned();
+                let value = SettingValue::Text(proxy.message());
+                route.settings.push(Setting { label: label.clone(), field: CLOSED.to_owned(), value });
+                problems.push(Problem {
+                    service: service.name.clone(),
+                    label,
+                    message: proxy.message(),
+                    severity: Severity::Error,
+                });
+            }
+        }
+    }
+}
+
+/// The proxy that may have protected a translated route in a way that Roo cannot see.
+fn consent_needed(route: &LabelRoute) -> Option<OtherProxy> {
+    let has = |test: fn(&str) -> bool| route.settings.iter().any(|setting| test(&setting.field));
+    let is_of_nginx_proxy = route.label.starts_with(&format!("{}{}.", native::ROUTES, super::nginx_proxy::ROUTE_NAME));
+
+    if has(|field| field == CLOSED) {
+        None
+    } else if is_of_nginx_proxy {
+        let has_access_label = has(|field| field.starts_with("auth") || field == "policies");
+        (!has_access_label).then_some(OtherProxy::NginxProxy)
+    } else {
+        Some(OtherProxy::Traefik)
+    }
+}

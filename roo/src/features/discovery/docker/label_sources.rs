@@ -1,0 +1,197 @@
+//! Decides whose labels the watchers read: the node's own settings, or else those that the cluster has stored.
+//!
+//! A node stores its settings once after its start. So a later deployment that forgets them neither removes the sites of Traefik
+//! or nginx-proxy, nor serves them without the middlewares of their entry points.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roo_docker::{Consent, LabelFeed, LabelSources, OtherProxy, Snapshot};
+use roo_kv::{Entry, Error, Op, ReadLevel, Revision, Store, Txn};
+use roo_proxy::RuleKey;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::{PLAIN_SOURCE_PREFIX, SOURCE_PREFIX};
+use crate::config::{Config, LabelSettings};
+use crate::features::routes::value;
+use crate::store::vault::Vault;
+use crate::store::{as_seen, keys, scan_all};
+
+/// How often a write is tried again while the cluster has no quorum or a lower feature level.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The value of [`keys::LABEL_SETTINGS`].
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Stored {
+    #[serde(flatten)]
+    settings: LabelSettings,
+    /// The proxies whose sites are published without a setting, since an earlier release had published them.
+    published: BTreeSet<OtherProxy>,
+}
+
+impl Stored {
+    fn parse(entry: Option<&Entry>) -> Result<Self, String> {
+        entry.map_or_else(
+            || Ok(Self::default()),
+            |it| serde_json::from_slice(&it.value).map_err(|error| error.to_string()),
+        )
+    }
+}
+
+/// Feeds the watchers, and stores the settings.
+pub(super) struct SourceSettings {
+    store: Store,
+    vault: Arc<Vault>,
+    own: LabelSettings,
+    has_dns_01: bool,
+    trusts_proxies: bool,
+    sources: watch::Sender<Option<LabelSources>>,
+    /// Whether this process has stored its own settings. Nodes with different ones must not overwrite each other for ever.
+    has_stored_own: bool,
+    /// See [`Consent::published`].
+    published_rules: Arc<BTreeSet<(String, RuleKey)>>,
+    /// The proxies that those rules come from, as far as the watchers have shown.
+    published: BTreeSet<OtherProxy>,
+}
+
+impl SourceSettings {
+    pub(super) fn new(config: &Config, store: Store, vault: Arc<Vault>) -> Self {
+        Self {
+            store,
+            vault,
+            own: config.label_settings.clone(),
+            has_dns_01: config.has_dns_01,
+            trusts_proxies: !config.trusted_proxies.is_empty(),
+            sources: watch::Sender::new(None),
+            has_stored_own: false,
+            published_rules: Arc::default(),
+            published: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn feed(&self) -> LabelFeed {
+        LabelFeed::new(self.sources.subscribe())
+    }
+
+    /// Runs until the store stops. `snapshots` are those of the services and of the containers.
+    pub(super) async fn run(mut self, mut snapshots: [watch::Receiver<Arc<Snapshot>>; 2]) -> Result<(), Error> {
+        self.wait_for_replay().await;
+        let mut changes = self.store.watch(keys::LABEL_SETTINGS);
+        self.published_rules = Arc::new(self.rules_of_earlier_release().await?);
+
+        loop {
+            let consent = self.sources.borrow().as_ref().map(|sources| sources.consent.clone()).unwrap_or_default();
+            for snapshots in &mut snapshots {
+                self.published.extend(consent.implied_by(&snapshots.borrow_and_update().services));
+            }
+            let is_settled = self.settle().await?;
+
+            let [services, containers] = &mut snapshots;
+            let has_unknown_rules = !self.published_rules.is_empty();
+            tokio::select! {
+                batch = changes.next() => match batch {
+                    // A restore has replaced what this node stored.
+                    Ok(batch) => self.has_stored_own &= !batch.reset,
+                    Err(_) => return Ok(()),
+                },
+                Ok(()) = services.changed(), if has_unknown_rules => {}
+                Ok(()) = containers.changed(), if has_unknown_rules => {}
+                () = tokio::time::sleep(RETRY_INTERVAL), if !is_settled => {}
+            }
+        }
+    }
+
+    /// A node that replays its log passes through states in which the settings are missing.
+    async fn wait_for_replay(&self) {
+        let serving = self.store.serving_revision().wait_for(Option::is_some).await.ok().and_then(|revision| *revision);
+        while serving.is_some_and(|revision| self.store.revision() < revision) {
+            tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
+        }
+    }
+
+    /// The open routes from labels that are older than the stored settings, each with its service.
+    async fn rules_of_earlier_release(&self) -> Result<BTreeSet<(String, RuleKey)>, Error> {
+        let settings = self.store.get(&keys::label_settings(), ReadLevel::Stale).await?;
+        let since = settings.map_or(Revision(u64::MAX), |entry| entry.create_revision);
+
+        let routes = scan_all(&self.store, keys::ROUTE_PREFIX, ReadLevel::Stale).await?;
+        let published = routes.iter().filter(|(_, entry)| entry.mod_revision < since).filter_map(|(key, entry)| {
+            let source = value::source(&entry.value)?;
+            let service = source.strip_prefix(SOURCE_PREFIX).or_else(|| source.strip_prefix(PLAIN_SOURCE_PREFIX))?;
+            let is_closed = value::decode(&self.vault, key, &entry.value).ok()?.settings().closed.is_some();
+            let rule = keys::rule_of(key.as_str()).filter(|_| !is_closed)?;
+            Some((service.to_owned(), rule))
+        });
+        Ok(published.collect())
+    }
+
+    /// Feeds the watchers, and writes what the store lacks. `false`: the write must be tried again.
+    async fn settle(&mut self) -> Result<bool, Error> {
+        let key = keys::label_settings();
+        let entry = self.store.get(&key, ReadLevel::Stale).await?;
+        let wanted = Stored::parse(entry.as_ref()).and_then(|stored| {
+            self.publish(&stored)?;
+            Ok(Some(self.to_store(&stored)?).filter(|wanted| *wanted != stored))
+        });
+
+        match wanted {
+            Ok(Some(_)) if self.store.feature_level() < keys::level::LABEL_SETTINGS => return Ok(false),
+            Ok(Some(wanted)) => {
+                let unchanged = as_seen(&key, entry.map(|entry| entry.mod_revision));
+                let put = Op::Put { key, value: json!(wanted).to_string().into(), lease: None };
+                let written =
+                    self.store.txn(Txn { compare: vec![unchanged], success: vec![put], ..Txn::default() }).await;
+                if !written.is_ok_and(|outcome| outcome.succeeded) {
+                    return Ok(false);
+                }
+            }
+            Ok(None) => {}
+            Err(error) => tracing::error!(
+                error,
+                "cannot read the stored --labels-from, so this node does not apply it; upgrade this node"
+            ),
+        }
+        self.has_stored_own = true;
+        Ok(true)
+    }
+
+    fn publish(&self, stored: &Stored) -> Result<(), String> {
+        let settings = self.own.or(&stored.settings);
+        let mut sources = settings.sources()?;
+
+        let is_told = |proxy: &OtherProxy| match proxy {
+            _ if stored.published.contains(proxy) || self.published.contains(proxy) => true,
+            OtherProxy::Traefik => settings.traefik_entrypoints.is_some(),
+            OtherProxy::NginxProxy => sources.is_nginx_proxy_public,
+        };
+        let awaited = proxies(&sources).into_iter().filter(|proxy| !is_told(proxy)).collect();
+        sources.consent = Consent { awaited, published: self.published_rules.clone() };
+        sources.has_dns_01 = self.has_dns_01;
+
+        let before = self.sources.borrow().clone();
+        if sources.traefik && self.trusts_proxies && !before.as_ref().is_some_and(|before| before.traefik) {
+            tracing::warn!("{}", roo_docker::TRAEFIK_CLIENT_ADDRESS);
+        }
+        if before.as_ref() != Some(&sources) {
+            self.sources.send_replace(Some(sources));
+        }
+        Ok(())
+    }
+
+    fn to_store(&self, stored: &Stored) -> Result<Stored, String> {
+        let settings = if self.has_stored_own { stored.settings.clone() } else { self.own.or(&stored.settings) };
+        // After `--labels-from none`, a proxy that is turned on again needs the user's consent again.
+        let published = &(&stored.published | &self.published) & &proxies(&settings.sources()?);
+        Ok(Stored { settings, published })
+    }
+}
+
+fn proxies(sources: &LabelSources) -> BTreeSet<OtherProxy> {
+    let all = [sources.traefik.then_some(OtherProxy::Traefik), sources.nginx_proxy.then_some(OtherProxy::NginxProxy)];
+    all.into_iter().flatten().collect()
+}
