@@ -126,6 +126,7 @@ impl Monitor {
         doctor::serve(&monitor);
         monitor.presume_relays();
         context.spawn(doctor::read_published_ports(monitor.clone()));
+        context.spawn(crate::features::routes::accepted::end_with_routes(monitor.store.clone(), monitor.vault.clone()));
         connections::serve(&monitor);
         readiness::serve(&monitor);
         identity::serve(&monitor);

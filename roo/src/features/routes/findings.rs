@@ -3,8 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use futures_util::FutureExt;
-use roo_kv::{Key, ReadLevel};
+use roo_kv::Key;
 use roo_proxy::policy::PolicyName;
 use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RouteTable, RuleFinding, RuleKey};
 
@@ -187,12 +186,6 @@ impl State {
 
     pub(super) fn is_accepted(&self, finding: &RouteFinding) -> bool {
         finding.id().is_some_and(|id| self.has_acceptance(&id))
-    }
-
-    pub(super) fn has_acceptance(&self, id: &str) -> bool {
-        let (Some(store), Ok(key)) = (&self.store, keys::accepted(id)) else { return false };
-        // A stale read does not wait.
-        matches!(store.get(&key, ReadLevel::Stale).now_or_never(), Some(Ok(Some(_))))
     }
 
     /// Those of the host of `written`, which need not be stored yet.

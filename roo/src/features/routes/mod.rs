@@ -1,6 +1,7 @@
 //! Routes: from the store to the proxy. A changed copy of the table is made off to the side and swapped in whole; copies
 //! share what is the same in both, so that one change among many costs as much as among few.
 
+pub(crate) mod accepted;
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod bypass;

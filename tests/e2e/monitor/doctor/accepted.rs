@@ -89,6 +89,39 @@ async fn an_accepted_warning_about_a_route_does_not_hide_its_outage() -> Result<
 }
 
 #[tokio::test]
+async fn an_acceptance_ends_when_its_route_is_removed_or_matches_other_requests() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;
+    let rule = "app.test:http/api/";
+    // A weight without a second rule gets a warning.
+    let add = |flags: &str| format!("route add {rule} --respond hello --weight 50 {flags}");
+    let accept = format!("doctor accept route:{rule}");
+    let has_ended = async || {
+        until("the acceptance has ended", async || {
+            ensure!(accepted(&node.api).await? == json!([]));
+            Ok(())
+        })
+        .await
+    };
+
+    ensure!(run(&node, &add("--match-method GET")).await?.contains("warning"));
+    run(&node, &accept).await?;
+    let printed = run(&node, &add("--match-method GET --compress")).await?;
+    ensure!(!printed.contains("warning"), "{printed}");
+    run(&node, "route add other.test:http --respond hello").await?;
+    run(&node, "route rm other.test:http").await?;
+    assert_eq!(doctor(&node, &[]).await?.1["accepted"], 1);
+
+    let printed = run(&node, &add("--match-method POST")).await?;
+    ensure!(printed.contains("warning"), "{printed}");
+    has_ended().await?;
+
+    run(&node, &accept).await?;
+    run(&node, &format!("route rm {rule}")).await?;
+    has_ended().await
+}
+
+#[tokio::test]
 async fn a_policy_that_precedes_its_route_is_not_called_a_mistake() -> Result<()> {
     let context = Context::new();
     let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS)).await?;

@@ -60,7 +60,9 @@ pub(super) async fn accept(
             by: rights.name().to_owned(),
             since: format!("{:.0}", clock::now()),
         };
-        puts.push(Op::Put { key, value: json!(acceptance).to_string().into(), lease: None });
+        let mut value = json!(acceptance);
+        api.routes.state().bind_acceptance(&acceptance.id, &mut value);
+        puts.push(Op::Put { key, value: value.to_string().into(), lease: None });
     }
 
     let txn = Txn { success: puts, ..Txn::default() };
