@@ -66,6 +66,7 @@ mod neighbours;
 mod openapi;
 mod openings;
 mod outdated_binary;
+mod outdated_node;
 mod outgoing;
 mod package;
 mod pebble;

@@ -171,6 +171,6 @@ async fn a_single_voter_among_three_nodes_is_reported_and_a_removed_node_fails_t
 
     health_becomes(third, 200).await?;
     ok(first, &["node", "remove", &third.id().await?, "--force"]).await?;
-    health_becomes(third, 503).await?;
+    finding(third, "was removed from the cluster").await?;
     health_becomes(second, 200).await
 }

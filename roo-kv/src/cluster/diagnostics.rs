@@ -13,6 +13,7 @@ use super::attest::Orchestrator;
 use super::conflict::{Conflict, Dispensable};
 use crate::node::Node;
 use crate::node::diverged::{DivergedPeer, Side};
+use crate::raft::Room;
 use crate::types::status::{Phase, Status};
 use crate::types::wait::{DEFAULT_PROGRAM, Installation, Wait};
 
@@ -68,6 +69,7 @@ impl Diagnostics {
                 .diverged_wait(node)
                 .or_else(|| self.foreign_cluster_wait(node, &status))
                 .or_else(|| other_secret_wait(node, &status))
+                .or_else(|| full_disk_wait(node, &status))
                 .or_else(|| status.quorum_wait())?,
             Phase::Ready | Phase::Failed { .. } => return None,
         };
@@ -212,4 +214,15 @@ fn other_secret_wait(node: &Node, status: &Status) -> Option<Wait> {
         "give all nodes the same secret (ROO_SECRET or ROO_SECRET_FILE); after a rotation, that is the new one. If these \
          addresses now belong to other machines, follow \"Recover from quorum loss\" in docs/how-to/manage-nodes.md",
     ))
+}
+
+/// The wait of a member that reaches a quorum, but cannot store a vote. It would not learn of a leader that the others elect.
+pub(crate) fn full_disk_wait(node: &Node, status: &Status) -> Option<Wait> {
+    let (reachable, voters) = status.reachable_voters();
+    (node.log.room() == Room::None && reachable > voters / 2).then(|| {
+        Wait::new(
+            "free space: this node's disk is full, so it cannot follow a leader",
+            format!("free space or inodes in {}", node.data_dir.display()),
+        )
+    })
 }

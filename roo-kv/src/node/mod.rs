@@ -90,6 +90,8 @@ pub(crate) struct Node {
     pub(crate) handshake: Handshake,
     pub(crate) diverged: DivergedPeers,
     pub(crate) topics: Topics,
+    /// Set by [`Store::shutdown_storage`](crate::Store::shutdown_storage).
+    pub(crate) stopped: OnceLock<Stopped>,
 
     // Consensus.
     pub(crate) raft: RaftHandle,
@@ -107,6 +109,12 @@ pub(crate) struct Node {
 
     /// Keeps others out of the data directory until the node is shut down. The last field, so that it is dropped last.
     pub(crate) lock: Mutex<Option<std::fs::File>>,
+}
+
+/// The connections of a node whose store has failed, which replace those in [`Node::links`].
+pub(crate) struct Stopped {
+    pub(crate) links: Arc<Links>,
+    pub(crate) stop: tokio_util::sync::CancellationToken,
 }
 
 impl Node {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::Store;
 use super::data_dir::WAL;
 use crate::cluster::superseded;
+use crate::raft::Room;
 use crate::types::id::{ClusterId, NodeId};
 use crate::types::wait::Wait;
 
@@ -60,6 +61,25 @@ impl Store {
     #[must_use]
     pub fn outdated_because(&self) -> Option<&'static str> {
         self.cluster.diagnostics.outdated_because(&self.node)
+    }
+
+    /// Whether the leader has said that somebody removed this node. It stays out until it is restarted. No I/O.
+    #[must_use]
+    pub fn was_removed(&self) -> bool {
+        self.node.member_state.was_removed.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// Whether this node cannot store entries: its store has failed, or its disk has no space for the log or for the leader's
+    /// snapshot. No I/O.
+    #[must_use]
+    pub fn cannot_store(&self) -> bool {
+        let has_failed = matches!(self.node.lifecycle.status.borrow().phase, crate::Phase::Failed { .. });
+        has_failed
+            || match self.node.log.room() {
+                Room::Enough => false,
+                Room::Little => !self.is_current(),
+                Room::None => true,
+            }
     }
 
     /// The directories into which this node has moved data after a rescue or a fork. Lists the data directory.

@@ -12,6 +12,7 @@ mod opaque;
 pub(crate) mod rpc_handler;
 mod serving;
 pub(crate) mod start;
+mod stopped;
 
 use std::fmt;
 use std::future::Future;
@@ -355,10 +356,14 @@ impl Store {
 
     /// Stops the node: hands leadership over if it can, flushes, closes the port and releases the data directory.
     pub async fn shutdown(&self) {
-        self.shutdown_boxed().await
+        self.stop_node().await;
+        self.node.topics.clear();
+        if let Some(stopped) = self.node.stopped.get() {
+            stopped.stop.cancel();
+        }
     }
 
-    fn shutdown_boxed(&self) -> BoxFuture<'_, ()> {
+    fn stop_node(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let node = &self.node;
             if node.lifecycle.stop.is_cancelled() {
@@ -366,7 +371,6 @@ impl Store {
             }
             self.cluster.membership.transfer_leadership().await;
             node.lifecycle.stop.cancel();
-            node.topics.clear();
             if let Err(error) = node.raft.shutdown().await {
                 tracing::warn!(%error, "Raft did not shut down cleanly");
             }

@@ -313,7 +313,8 @@ impl Handler for RpcHandler {
     }
 
     async fn call(&self, peer: NodeId, remote: IpAddr, envelope: Envelope) -> Answer {
-        if !self.node.identity.is_foreign(envelope.cluster) {
+        // A node whose store has stopped still makes application calls, but takes no part in Raft.
+        if !self.node.identity.is_foreign(envelope.cluster) && !matches!(envelope.ask, Ask::Call { .. }) {
             self.node.book.heard(peer);
         }
         self.answer(peer, remote, envelope).await.unwrap_or_else(Answer::Refused)

@@ -321,6 +321,7 @@ impl NodeParts {
             levels,
             diverged: DivergedPeers::default(),
             topics: Topics::default(),
+            stopped: OnceLock::new(),
             raft,
             member_state,
             lifecycle,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
+use crate::cluster::diagnostics::full_disk_wait;
 use crate::node::Node;
 use crate::types::status::Phase;
 use crate::types::wait::Wait;
@@ -105,7 +106,10 @@ async fn log_waits(node: &Node, cluster: &Cluster) {
         }
 
         let wait = cluster.diagnostics.wait(node);
+        // The other nodes may well have a quorum.
+        let is_disk_full = phase == Phase::NoLeader && full_disk_wait(node, &node.lifecycle.status.borrow()).is_some();
         match schedule.next(wait.as_ref(), now).zip(wait) {
+            Some((_, wait)) if is_disk_full => tracing::error!("this node has fallen behind; waiting for {wait}"),
             Some((_, wait)) if phase == Phase::NoLeader => {
                 is_loss_logged = true;
                 tracing::error!(

@@ -54,3 +54,15 @@ pub enum CallError {
         reason: String,
     },
 }
+
+/// Begins the refusal of a node whose store has failed. Its error follows.
+pub(crate) const STORE_STOPPED: &str = "its store has stopped: ";
+
+impl CallError {
+    /// The node's error, if the node runs but its store has failed.
+    #[must_use]
+    pub fn stopped_store(&self) -> Option<&str> {
+        let Self::Unreachable { reason } = self else { return None };
+        Some(reason.split_once(STORE_STOPPED)?.1)
+    }
+}

@@ -153,7 +153,19 @@ impl Proxy {
         if !self.shared.http3.is_handed_over.load(Ordering::Relaxed) {
             self.finish_tcp_connections(deadline / 5 * 3).await;
         }
+        self.drain(began, deadline).await;
+    }
 
+    /// As [`Proxy::shutdown`], but takes no new connection from this call on, before the future is polled.
+    pub fn close(mut self, deadline: Duration) -> impl Future<Output = ()> + Send + 'static {
+        self.shared.drain_timeout.get_or_init(|| deadline);
+        self.stop.tcp_tasks.close();
+        self.stop.drain.cancel();
+        let began = Instant::now();
+        async move { self.drain(began, deadline).await }
+    }
+
+    async fn drain(&mut self, began: Instant, deadline: Duration) {
         // A port is closed when the last copy of its sockets is.
         self.sockets.clear();
         self.http3_sockets.clear();

@@ -159,6 +159,10 @@ fn group(sockets: Vec<ListeningSocket>, workers: usize) -> Result<Vec<Bound>, Bi
     for ListeningSocket { scheme, listener, .. } in sockets {
         let fault = |source| BindError { scheme, address: SocketAddr::from(([0; 4], 0)), source };
         listener.set_nonblocking(true).map_err(fault)?;
+        // The previous process may have stopped listening, and systemd passes the same socket again.
+        if SockRef::from(&listener).is_listener().is_ok_and(|is_listening| !is_listening) {
+            SockRef::from(&listener).listen(BACKLOG).map_err(fault)?;
+        }
         let address = listener.local_addr().map_err(fault)?;
         match all.iter_mut().find(|bound| bound.scheme == scheme && bound.address == address) {
             Some(bound) => bound.sockets.push(listener),

@@ -2,6 +2,7 @@
 
 mod bound;
 mod buffers;
+mod closed_ports;
 mod disk;
 mod first_start;
 mod forgotten_volume;
@@ -21,19 +22,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::sd_notify::NotifyState;
+use futures_util::future::OptionFuture;
 use roo_kv::{Remedy, Store};
 use roo_proxy::Proxy;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::closed_ports::ClosedPorts;
 use crate::config::Mode;
 use crate::context::Tasks;
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::docker::departure;
 use crate::process::signals::{Stop, Upgrade};
-use crate::process::upgrade::{Handed, Named, Request, Waiting};
+use crate::process::upgrade::{Handed, Name, Named, Request, Waiting};
 use crate::process::{essential, sd_notify};
 use crate::store::vault::Vault;
 use crate::task;
@@ -65,7 +68,11 @@ pub(super) struct Node {
     pub(super) listeners: Vec<(&'static str, SocketAddr)>,
     pub(super) store: Store,
     pub(super) vault: Arc<Vault>,
-    proxy: Proxy,
+    /// `None` once the ports are closed.
+    proxy: Option<Proxy>,
+    closed_ports: Option<ClosedPorts>,
+    /// Why the node must not serve its routes, if it must not.
+    outdated: watch::Receiver<Option<&'static str>>,
     pub(super) https: SocketAddr,
     pub(super) certificates: CertificateBook,
     /// Whether certificates come from the cluster's own CA.
@@ -100,6 +107,7 @@ impl Node {
         let (store, began) = (self.store.clone(), Instant::now());
         let mut failed = pin!(store.failed());
         let mut has_store = true;
+        let mut is_current_again = false;
         let mut by_signal = Upgrade::listen()?;
         let mut outcome = loop {
             let asked_by = tokio::select! {
@@ -110,15 +118,25 @@ impl Node {
                     }
                     tracing::error!(reason, "the store has stopped; requests are served until it can start again");
                     has_store = false;
-                    // So that the other nodes do not count on it, and its files are free to be looked at.
-                    let stopped = store.clone();
-                    task::spawn(async move { stopped.shutdown().await });
+                    self.stop_store(&reason);
+                    continue;
+                }
+                Ok(()) = self.outdated.changed() => {
+                    let outdated = *self.outdated.borrow_and_update();
+                    match outdated {
+                        Some(cause) => self.close_ports(cause),
+                        None if self.proxy.is_none() => {
+                            is_current_again = true;
+                            break Err("the node is current again".to_owned());
+                        }
+                        None => {}
+                    }
                     continue;
                 }
                 () = disk::is_sound(&self.data_dir, began, store.status().members.len() > 1), if !has_store => {
                     break Err("the store has stopped".to_owned());
                 }
-                () = self.proxy.failed() => break Err("a proxy thread has died".to_owned()),
+                Some(()) = OptionFuture::from(self.proxy.as_ref().map(Proxy::failed)) => break Err("a proxy thread has died".to_owned()),
                 // The tasks end with a store that waits for a repair.
                 reason = essential::failed(), if has_store => break Err(reason),
                 () = by_signal.asked() => None,
@@ -145,7 +163,7 @@ impl Node {
             }
         };
         let mut sockets = None;
-        if outcome.is_err() && (store.remedy() == Remedy::Restart || !has_store) {
+        if outcome.is_err() && (store.remedy() == Remedy::Restart || !has_store || is_current_again) {
             tracing::warn!("the node is restarting");
             self.drain_timeout = self.drain_timeout.min(RESTART_DRAIN_MAX);
             sockets = Some(self.sockets().unwrap_or_else(|error| {
@@ -169,17 +187,47 @@ impl Node {
         }
     }
 
+    /// Shuts a failed store down, so that the other nodes do not count on it, and its files are free to be looked at.
+    fn stop_store(&self, reason: &str) {
+        let store = self.store.clone();
+        let reason = format!("{reason} (in {})", self.data_dir.display());
+        let raft = self.copies.iter().find(|socket| socket.name == Name::Raft);
+        let raft = raft.and_then(|socket| socket.listener.try_clone().ok());
+
+        task::spawn(async move {
+            let Some(raft) = raft else { return store.shutdown().await };
+            if let Err(error) = store.shutdown_storage(raft.into(), &reason).await {
+                tracing::warn!(%error, "cannot stay in touch with the other nodes");
+            }
+        });
+    }
+
+    fn close_ports(&mut self, cause: &str) {
+        if self.proxy.is_none() {
+            return;
+        }
+
+        tracing::error!("closing the proxy's ports, so that no outdated route is served: {cause}");
+        let sockets = self.sockets().inspect_err(|error| tracing::warn!(%error, "cannot keep the proxy's sockets"));
+        let close = |proxy| ClosedPorts::close(proxy, sockets.unwrap_or_default(), self.drain_timeout);
+        self.closed_ports = self.proxy.take().map(close);
+    }
+
     async fn stop(self) {
         let drain = self.drain_timeout;
         drop(self.copies);
         self.stopping.cancel();
         let draining = async {
+            if let Some(closed) = self.closed_ports {
+                closed.drained(drain).await;
+            }
+            let Some(proxy) = self.proxy else { return };
             if !self.stop_delay.is_zero() {
                 tracing::info!("stopping: accepting new connections for another {} s", self.stop_delay.as_secs_f64());
                 tokio::time::sleep(self.stop_delay).await;
             }
             tracing::info!("stopping: draining requests for up to {} s", drain.as_secs());
-            self.proxy.shutdown(drain).await;
+            proxy.shutdown(drain).await;
         };
         let leaving = async {
             departure::leave_if_unscheduled(&self.store).await;

@@ -43,6 +43,12 @@ pub(crate) fn free_bytes(directory: &Path) -> std::io::Result<u64> {
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
+/// `None` for a file system without a fixed number of inodes, such as Btrfs.
+pub(crate) fn free_inodes(directory: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(directory).ok()?;
+    (disk.f_files > 0).then_some(disk.f_favail)
+}
+
 /// Opens the store on its own thread. It has no leader yet when this returns. `level` is the feature level to announce.
 pub(crate) async fn start(
     config: &Config,

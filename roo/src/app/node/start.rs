@@ -72,6 +72,7 @@ impl Node {
         store::renewals::start(&context.store, &context.control, context.config.store_bytes);
         store::revocations::start(&context.store, &context.loading, &context.control);
 
+        let outdated = cluster::watch_node_health(&mut context, &subsystems.routes);
         let (upgrades, upgrade_requests) = upgrade::channel();
         let router = subsystems.api_router(&mut context, &metrics, &addresses.listeners, &upgrades);
         let is_applied = CancellationToken::new();
@@ -96,7 +97,9 @@ impl Node {
             listeners: addresses.listeners,
             store,
             vault,
-            proxy,
+            proxy: Some(proxy),
+            closed_ports: None,
+            outdated,
             https: addresses.https,
             certificates: subsystems.certs.certificates,
             issues_itself: config.authority == Authority::Internal,

@@ -7,7 +7,7 @@ use ::sd_notify::NotifyState;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{Next, Node};
+use super::{ClosedPorts, Next, Node};
 use crate::config::Mode;
 use crate::error::Failure;
 use crate::process::sd_notify;
@@ -38,6 +38,11 @@ impl Node {
         if std::process::id() == 1 {
             return Err("this process is PID 1, so the container would exit with it; replace the container".to_owned());
         }
+        if self.proxy.is_none() {
+            return Err(
+                "this node has closed its ports, because its routes are outdated; restart it instead".to_owned()
+            );
+        }
         let sockets = self.sockets().map_err(|error| format!("cannot duplicate the listening sockets: {error}"))?;
         // Not the running file, which may have been replaced by a new version: that one is meant.
         let program = std::env::args_os().next().unwrap_or_else(|| "roo".into());
@@ -45,16 +50,21 @@ impl Node {
         started.map_err(|error| format!("cannot start the new process: {error}"))?
     }
 
-    /// Copies of all sockets that are listened on.
+    /// Copies of all sockets that are listened on. Closed ports begin to listen again, for the next process.
     pub(super) fn sockets(&self) -> io::Result<Vec<Named>> {
         let own = self
             .copies
             .iter()
             .map(|Named { name, listener }| Ok(Named { name: *name, listener: listener.try_clone()? }));
-        let streams = self.proxy.stream_sockets()?.into_iter().map(|socket| Ok(socket.into()));
-        let http3 = self.proxy.http3_sockets()?.into_iter();
+        let Some(proxy) = &self.proxy else {
+            let reopened = self.closed_ports.as_ref().map(ClosedPorts::reopen).transpose()?;
+            return own.chain(reopened.into_iter().flatten().map(Ok)).collect();
+        };
+
+        let streams = proxy.stream_sockets()?.into_iter().map(|socket| Ok(socket.into()));
+        let http3 = proxy.http3_sockets()?.into_iter();
         let own = own.chain(http3.map(|socket| Ok(Named { name: Name::Http3, listener: socket.into() })));
-        own.chain(streams).chain(self.proxy.sockets()?.into_iter().map(|socket| Ok(socket.into()))).collect()
+        own.chain(streams).chain(proxy.sockets()?.into_iter().map(|socket| Ok(socket.into()))).collect()
     }
 
     /// Ends everything but the proxy, gives the store to the next process, and drains once that one serves.
@@ -62,6 +72,8 @@ impl Node {
         tracing::info!(version = giver.version, "handing over to a new process");
         let sockets = self.sockets();
         let Self { proxy, store, tasks, stopping, shutdown, handover, copies, drain_timeout, .. } = self;
+        let proxy =
+            proxy.ok_or_else(|| Failure::Failed("the proxy's ports are closed; start the node again".to_owned()))?;
         handover.cancel();
         stopping.cancel();
         shutdown.cancel();

@@ -7,6 +7,7 @@ mod failover;
 pub(crate) mod model;
 pub(crate) mod restore;
 
+pub(crate) use self::failover::node_health::start as watch_node_health;
 use super::Feature;
 use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use roo_acme::Authority;
 use roo_docker::{Outage, OutageCause};
-use roo_kv::{Key, Status, Store};
+use roo_kv::{Key, Phase, Status, Store};
 
 use super::accepted::Acceptances;
 use super::calls::{self, Node, NodeResponses};
@@ -22,6 +22,8 @@ use crate::features::routes::State;
 use crate::model::check::Check;
 
 const CURRENT_FIX: &str = "check its disk, and that it and the other nodes reach each other's Raft port";
+/// The log, snapshots and the checkpoint each need a few new files.
+const FREE_INODES_MIN: u64 = 64;
 pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
 
 /// The result of one look at the cluster.
@@ -130,6 +132,9 @@ impl Monitor {
 
     pub(super) fn own_disk(&self, status: &Status) -> Option<Finding> {
         let node = Node::own(status);
+        if let Phase::Failed { reason } = &status.phase {
+            return Some(stopped_store(&node, &format!("{reason} (in {})", self.settings.data_dir.display())));
+        }
         disk(&node.to_string(), &self.settings.data_dir, self.store.state_bytes(), status.disk_full)
             .map(|finding| finding.about(node.id))
     }
@@ -188,12 +193,24 @@ pub(super) fn outage(statuses: &Statuses, outage: &Outage) -> Finding {
     Finding::of(Check::Service, Severity::error_if(!is_expected), statuses.problem_of(outage)).about(&outage.service)
 }
 
-/// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space.
+fn stopped_store(node: &Node, reason: &str) -> Finding {
+    let message = format!("{node} cannot use its disk, so its store has stopped: {reason}");
+    let fix = "repair that disk, or mount it writable again; the node then restarts by itself";
+    Finding::new(Check::Disk, Error, message, fix).about(node.id)
+}
+
+/// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space or of inodes.
 pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bool) -> Option<Finding> {
+    let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };
+    if let Some(inodes) = crate::store::free_inodes(directory).filter(|free| *free < FREE_INODES_MIN) {
+        let message = format!("{node} has {inodes} free inodes in {}{effect}", directory.display());
+        let fix = "delete files on that file system, however small; `df -i` shows its inodes";
+        return Some(Finding::new(Check::Disk, Severity::error_if(is_full), message, fix));
+    }
+
     let free = crate::store::free_bytes(directory).ok()?;
     let needed = crate::store::disk_reserve(state_bytes);
     (is_full || free < needed).then(|| {
-        let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };
         let message = format!("{node} has {} MiB free in {}{effect}", free >> 20, directory.display());
         let fix = format!("free space or enlarge the volume, to at least {} MiB free", needed >> 20);
         Finding::new(Check::Disk, Severity::error_if(is_full), message, fix)
@@ -209,7 +226,9 @@ fn not_current(status: &Status) -> Option<Finding> {
 
 fn nodes(store: &Store, answers: &NodeResponses<Vec<Finding>>, has_quorum: bool) -> Vec<Finding> {
     let missing = answers.missing.iter().map(|(node, error)| {
-        let finding = if calls::is_unsupported(error) {
+        let finding = if let Some(reason) = error.stopped_store() {
+            stopped_store(node, reason)
+        } else if calls::is_unsupported(error) {
             let message = format!("{node} is starting or runs an older release, so its figures are missing");
             Finding::new(Check::Node, Warning, message, "finish the upgrade on all nodes")
         } else if store.has_other_secret(node.id) {

@@ -30,6 +30,7 @@ pub(crate) mod suggest;
 mod table_builder;
 mod validate;
 pub(crate) mod value;
+mod version;
 mod watches;
 pub(crate) mod web_root;
 
@@ -54,6 +55,7 @@ pub(crate) use self::prepare::{Prepared, Writer, prepare};
 pub(crate) use self::state::{State, StoredPolicy};
 use self::table_builder::{Decoder, TableBuilder};
 pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
+pub(crate) use self::version::Version;
 use self::watches::Watches;
 use super::Feature;
 use crate::api::gate::Exempt;

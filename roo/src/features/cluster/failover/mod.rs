@@ -7,7 +7,8 @@
 //! answers `/.roo/health` from one flag that this module sets, even before the routes are loaded (`server::starting`).
 
 mod checks;
-mod node_health;
+mod missed_changes;
+pub(super) mod node_health;
 mod plan;
 mod records;
 
@@ -44,7 +45,6 @@ pub(crate) struct Failover {
 impl Failover {
     /// Returns `None` without `--failover-dns`.
     pub(super) fn start(context: &mut Context<'_>) -> Option<Arc<Self>> {
-        node_health::start(context);
         let (config, store) = (context.config.failover.clone()?, context.store.clone());
         let failover = Arc::new(Self { config, store, problems: context.problems.clone(), report: Mutex::default() });
         checks::serve(&failover);

@@ -1,58 +1,130 @@
 //! Fails `/.roo/health` while the node stops, knows that it stays outdated, or has no quorum and is isolated from its upstreams.
+//!
+//! Also decides when the node must close the proxy's ports: once it was removed, or knows that it has missed a route change.
 
 use std::time::Duration;
 
 use roo_kv::Store;
 use roo_proxy::Control;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::missed_changes::{self, Missed};
 use crate::context::Context;
+use crate::context::problems::{Problems, TaskProblem};
+use crate::features::routes::RouteCache;
+use crate::model::check::Check;
 
 const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
 /// Shorter than what makes a node unready, because visitors fail meanwhile. A false alarm costs only a probe.
 const QUORUM_SILENCE: Duration = Duration::from_millis(900);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+/// Between two questions to the peers, while the node cannot store entries.
+const PEER_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) fn start(context: &mut Context<'_>) {
-    let (store, control, loading) = (context.store.clone(), context.control.clone(), context.loading.clone());
-    let (stopping, handover) = (context.stopping.clone(), context.handover.clone());
+const REMOVED: &str = "it was removed from the cluster";
+const CANNOT_STORE: &str = "it cannot store entries, while the other nodes have a leader";
+const ROUTES_CHANGED: &str = "it cannot store entries, and a route or a policy has changed";
+/// The subject of the finding about closed ports.
+const PORTS: &str = "ports";
+
+/// Returns why the proxy's ports must be closed, while they must.
+pub(crate) fn start(context: &mut Context<'_>, routes: &RouteCache) -> watch::Receiver<Option<&'static str>> {
+    missed_changes::serve(&context.store, routes);
+    let health = NodeHealth {
+        store: context.store.clone(),
+        control: context.control.clone(),
+        routes: routes.clone(),
+        problems: context.problems.clone(),
+        outdated: watch::Sender::new(None),
+    };
+    let outdated = health.outdated.subscribe();
+
+    let loading = context.loading.clone();
+    let stopping = context.stopping.clone();
+    let handover = context.handover.clone();
     context.tasks.spawn(async move {
         stopping.run_until_cancelled(loading.wait()).await;
-        stopping.run_until_cancelled(follow(&store, &control)).await;
+        stopping.run_until_cancelled(health.follow()).await;
         // In an upgrade, the next process serves the same sockets.
         if !handover.is_cancelled() {
-            control.set_healthy(false);
+            health.control.set_healthy(false);
         }
     });
+    outdated
 }
 
-async fn follow(store: &Store, control: &Control) {
-    let mut status_changes = store.status_changes();
-    let mut former = None;
-    loop {
-        let is_alone = {
-            let status = status_changes.borrow_and_update();
-            status.is_ready() && status.members.len() == 1
+struct NodeHealth {
+    store: Store,
+    control: Control,
+    routes: RouteCache,
+    problems: Problems,
+    outdated: watch::Sender<Option<&'static str>>,
+}
+
+impl NodeHealth {
+    async fn follow(&self) {
+        let Self { store, control, .. } = self;
+        let mut status_changes = store.status_changes();
+        let mut former = None;
+        loop {
+            let is_alone = {
+                let status = status_changes.borrow_and_update();
+                status.is_ready() && status.members.len() == 1
+            };
+            let has_quorum = store.had_quorum_within(QUORUM_SILENCE);
+            let cannot_store = store.cannot_store();
+            let missed = if cannot_store { missed_changes::ask(store, &self.routes).await } else { Missed::Nothing };
+
+            let mut cause = self.update_outdated(missed).or_else(|| store.outdated_because());
+            cause = cause.or((missed == Missed::Entries).then_some(CANNOT_STORE));
+            if cause.is_none() && !has_quorum && is_isolated(store, control).await {
+                cause = Some("it has no quorum and reaches no upstream");
+            }
+
+            control.set_healthy(cause.is_none());
+            match (std::mem::replace(&mut former, cause), cause) {
+                (None, Some(cause)) => tracing::warn!("/.roo/health fails on this node: {cause}"),
+                (Some(_), None) => tracing::info!("/.roo/health passes again"),
+                _ => {}
+            }
+
+            if is_alone && has_quorum && cause.is_none() {
+                // A ready node without other members is its own quorum.
+                drop(status_changes.changed().await);
+            }
+            let interval = match (cannot_store, has_quorum) {
+                (true, _) => PEER_INTERVAL,
+                (false, true) => QUORUM_INTERVAL,
+                (false, false) => PROBE_INTERVAL,
+            };
+            sleep(interval).await;
+        }
+    }
+
+    /// Once the routes are outdated, they stay so until the node is current, even if its peers become unreachable.
+    fn update_outdated(&self, missed: Missed) -> Option<&'static str> {
+        let before = *self.outdated.borrow();
+        let now = match missed {
+            _ if self.store.was_removed() => Some(REMOVED),
+            Missed::Removal => Some(REMOVED),
+            Missed::RouteChange => Some(ROUTES_CHANGED),
+            _ => before.filter(|_| self.store.cannot_store() || !self.store.status().is_ready()),
         };
-        let has_quorum = store.had_quorum_within(QUORUM_SILENCE);
-        let mut cause = store.outdated_because();
-        if cause.is_none() && !has_quorum && is_isolated(store, control).await {
-            cause = Some("it has no quorum and reaches no upstream");
+        if now == before {
+            return now;
         }
 
-        control.set_healthy(cause.is_none());
-        match (std::mem::replace(&mut former, cause), cause) {
-            (None, Some(cause)) => tracing::warn!("/.roo/health fails on this node: {cause}"),
-            (Some(_), None) => tracing::info!("/.roo/health passes again"),
-            _ => {}
+        // A removed node says so in its status.
+        if let Some(cause) = now.filter(|cause| *cause != REMOVED) {
+            let message = format!("has closed the proxy's ports, because {cause}");
+            let fix = "repair its disk or free space on it; the node then serves again by itself";
+            let problem = TaskProblem { is_error: true, message, fix, ..TaskProblem::default() };
+            self.problems.set(Check::Disk, PORTS, problem);
         }
-
-        if is_alone && has_quorum && cause.is_none() {
-            // A ready node without other members is its own quorum.
-            drop(status_changes.changed().await);
-        }
-        sleep(if has_quorum { QUORUM_INTERVAL } else { PROBE_INTERVAL }).await;
+        self.outdated.send_replace(now);
+        now
     }
 }
 

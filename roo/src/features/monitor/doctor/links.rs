@@ -64,6 +64,8 @@ impl Link {
     /// The problem and its fix, if the other node cannot be called.
     fn failure(&self) -> Option<(String, &'static str)> {
         match (&self.path, &self.clock) {
+            // The check `disk` reports that node.
+            (_, Some(Err(error))) if error.stopped_store().is_some() => None,
             (Path::Unreachable { reason }, _) => Some((
                 reason.clone(),
                 "check that the node runs and that its Raft port is open; on Swarm, the machines must reach each other on \

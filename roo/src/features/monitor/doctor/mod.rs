@@ -230,7 +230,7 @@ impl Monitor {
         results.findings.extend(accepted.into_iter().map(|(finding, _)| finding));
         results.findings.extend(certificates);
         results.findings.extend(open_scripts(self).await);
-        for (node, error) in &reports.missing {
+        for (node, error) in reports.missing.iter().filter(|(_, error)| error.stopped_store().is_none()) {
             let subject = Some(node.id.to_string());
             if !results.findings.iter().any(|finding| finding.check == Check::Node && finding.subject == subject) {
                 let message = format!("{node} was not checked: {error}");
