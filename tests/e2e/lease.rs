@@ -133,3 +133,20 @@ async fn a_lease_that_holds_a_key_of_roo_is_not_even_for_who_may_write_everythin
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_client_of_a_lost_cluster_renews_no_lease_of_the_new_one() -> Result<()> {
+    let context = Context::new();
+    let lost = Start::new(&context, "lost").spawn().await?;
+    let new = Start::new(&context, "new").spawn().await?;
+    lost.ready().await?;
+    new.ready().await?;
+
+    let lease = grant(&lost.api, "10m").await?;
+    for _ in 0..5 {
+        grant(&new.api, "10m").await?;
+    }
+    ensure!(keep_alive(&lost.api, &lease).await? == 200);
+    ensure!(keep_alive(&new.api, &lease).await? == 404);
+    Ok(())
+}

@@ -115,7 +115,6 @@ extensible! {
     }
     enum Role { Leader, Follower, Candidate, Learner }
     enum SealError { Malformed, UnknownVersion { version: u8 }, OtherKey, Damaged, Random }
-    enum SecretError { TooShort { chars: usize, min: usize }, Io { path: PathBuf, source: io::Error }, Random }
     enum StartError {
         Locked { path: PathBuf }, Io { path: PathBuf, source: io::Error }, Damaged { path: PathBuf, fault: String },
         Unrecoverable { path: PathBuf, log_starts: u64 },

@@ -12,7 +12,7 @@ use super::tree::Tree;
 use super::{level, restore};
 use crate::types::command::{Command, Replies, Reply, Request, Requests, RestoreReply};
 use crate::types::event::Event;
-use crate::types::id::{LeaseId, Revision};
+use crate::types::id::{ClusterId, LeaseId, Revision};
 use crate::types::key::Key;
 use crate::types::log::LogIdForm;
 use crate::types::txn::{
@@ -126,7 +126,8 @@ impl<'a> Step<'a> {
     fn run(&mut self, command: &Command) -> io::Result<Reply> {
         match command {
             Command::Txn(txn) => self.txn(txn),
-            Command::LeaseGrant { ttl_ms } => self.grant(*ttl_ms),
+            Command::LeaseGrant { ttl_ms } => self.grant(*ttl_ms, None),
+            Command::LeaseGrantIn { ttl_ms, cluster } => self.grant(*ttl_ms, Some(*cluster)),
             Command::LeaseRevoke { id } => self.end_lease(*id, false),
             Command::LeaseExpire { id } => self.end_lease(*id, true),
             Command::LeaseTimeOut { term, .. } if *term != self.term => Ok(Reply::LeaseKept),
@@ -279,9 +280,10 @@ impl<'a> Step<'a> {
         }
     }
 
-    fn grant(&mut self, ttl_ms: u64) -> io::Result<Reply> {
+    fn grant(&mut self, ttl_ms: u64, cluster: Option<ClusterId>) -> io::Result<Reply> {
         self.meta.last_lease += 1;
-        let id = LeaseId(self.meta.last_lease);
+        let number = self.meta.last_lease;
+        let id = cluster.map_or(LeaseId(number), |cluster| LeaseId::in_cluster(cluster, number));
         self.records.write(&lease_key(id), &LeaseRecord { ttl_ms })?;
         Ok(Reply::LeaseGranted { id, ttl_ms })
     }

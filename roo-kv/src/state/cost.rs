@@ -22,9 +22,11 @@ pub(crate) fn effort(records: &Tree, command: &Command) -> usize {
             let steps = txn.success.iter().chain(&txn.failure).map(of_op);
             compared.chain(steps).fold(command.weight(), usize::saturating_add)
         }
-        Command::LeaseGrant { .. } | Command::LeaveGap | Command::RaiseLevel { .. } | Command::RestorePart { .. } => {
-            KEY_EFFORT + command.weight()
-        }
+        Command::LeaseGrant { .. }
+        | Command::LeaseGrantIn { .. }
+        | Command::LeaveGap
+        | Command::RaiseLevel { .. }
+        | Command::RestorePart { .. } => KEY_EFFORT + command.weight(),
         Command::LeaseRevoke { .. }
         | Command::LeaseExpire { .. }
         | Command::LeaseTimeOut { .. }

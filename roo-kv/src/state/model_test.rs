@@ -76,7 +76,7 @@ impl Model {
                 Reply::HistoryTrimmed { oldest: trimmed.map_or(*below, Revision) }
             }
             Command::Txn(txn) => self.txn(txn),
-            Command::LeaseGrant { ttl_ms } => {
+            Command::LeaseGrant { ttl_ms } | Command::LeaseGrantIn { ttl_ms, .. } => {
                 self.last_lease += 1;
                 let id = LeaseId(self.last_lease);
                 self.leases.insert(id);

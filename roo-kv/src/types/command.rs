@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::types::id::{LeaseId, Revision};
+use crate::types::id::{ClusterId, LeaseId, Revision};
 use crate::types::key::Key;
 use crate::types::txn::{Op, OpResult, Txn, TxnOutcome};
 
@@ -107,6 +107,11 @@ pub(crate) enum Command {
         level: u8,
         marked: BTreeSet<u64>,
     },
+    /// As [`LeaseGrant`](Self::LeaseGrant), with an ID that begins with a part of the cluster's ID. From feature level 9.
+    LeaseGrantIn {
+        ttl_ms: u64,
+        cluster: ClusterId,
+    },
 }
 
 impl Command {
@@ -114,7 +119,7 @@ impl Command {
     pub(crate) fn only_removes(&self) -> bool {
         match self {
             Self::Txn(txn) => !txn.success.iter().chain(&txn.failure).any(|op| matches!(op, Op::Put { .. })),
-            Self::LeaseGrant { .. } | Self::RaiseLevel { .. } => false,
+            Self::LeaseGrant { .. } | Self::LeaseGrantIn { .. } | Self::RaiseLevel { .. } => false,
             Self::LeaseRevoke { .. }
             | Self::LeaseExpire { .. }
             | Self::LeaseTimeOut { .. }
@@ -131,6 +136,7 @@ impl Command {
         match self {
             Self::Txn(txn) => 32 + txn.weight(),
             Self::LeaseGrant { .. }
+            | Self::LeaseGrantIn { .. }
             | Self::LeaseRevoke { .. }
             | Self::LeaseExpire { .. }
             | Self::LeaseTimeOut { .. }

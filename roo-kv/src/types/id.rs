@@ -91,6 +91,16 @@ hexadecimal_id! {
     LeaseId
 }
 
+impl LeaseId {
+    /// The lease with this number in a cluster. A client may outlive a cluster that has lost all data. With plain numbers, it
+    /// would then renew the lease of another client in the new cluster.
+    pub(crate) fn in_cluster(cluster: ClusterId, number: u64) -> LeaseId {
+        /// Room for the numbers after a thousand restores, each of which skips a billion.
+        const NUMBER_BITS: u32 = 40;
+        LeaseId((cluster.0 >> NUMBER_BITS << NUMBER_BITS).wrapping_add(number))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

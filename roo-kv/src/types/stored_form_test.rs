@@ -64,6 +64,7 @@ fn commands() {
             "0008016b0000016b0001016b0002ac02016b010176016b0201016b0302016b040107016b0503030305000161010162017601070201630302642f040402652f00",
         ),
         (Command::LeaseGrant { ttl_ms: 1000 }, "01e807"),
+        (Command::LeaseGrantIn { ttl_ms: 1000, cluster: crate::ClusterId(5) }, "0ce80705"),
         (Command::LeaseRevoke { id }, "0207"),
         (Command::LeaseExpire { id }, "0307"),
         (Command::LeaseTimeOut { id, term: 5 }, "040705"),
