@@ -64,11 +64,14 @@ impl Secret {
     /// Reads the secret from a file, or makes one and keeps it there, readable by its owner alone.
     ///
     /// # Errors
-    /// [`SecretError::Io`] names the file; [`SecretError::TooShort`] if it holds too little.
+    /// If the file cannot be read or written, or holds too little. The error names the file.
     pub fn load_or_create(path: &Path) -> Result<Self, SecretError> {
         let fault = |source| SecretError::Io { path: path.to_owned(), source };
         match fs::read_to_string(path) {
-            Ok(text) => return Self::from_text(&Zeroizing::new(text)),
+            Ok(text) => {
+                let in_file = |error| SecretError::InFile { path: path.to_owned(), error: Box::new(error) };
+                return Self::from_text(&Zeroizing::new(text)).map_err(in_file);
+            }
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(fault(e)),
         }
@@ -254,6 +257,10 @@ mod tests {
         let made = Secret::load_or_create(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(Secret::load_or_create(&path).unwrap().api_token(), made.api_token());
+
+        fs::write(&path, "").unwrap();
+        let error = Secret::load_or_create(&path).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{}: the secret has 0 characters", path.display())), "{error}");
     }
 
     #[test]

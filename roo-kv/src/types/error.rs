@@ -296,6 +296,14 @@ pub enum StartError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
+    /// The text in a file is no valid secret.
+    #[error("{}: {error}. If the file was damaged, restore it: the stored keys are encrypted with it", path.display())]
+    InFile {
+        /// The file.
+        path: std::path::PathBuf,
+        /// What is wrong with its text.
+        error: Box<SecretError>,
+    },
     /// Too easy to guess.
     #[error(
         "the secret has {chars} characters; it needs at least {min}, for example the output of: openssl rand -hex 32"
