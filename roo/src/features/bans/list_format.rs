@@ -79,8 +79,8 @@ impl Networks {
 
     fn read_text(&mut self, text: &str) -> Result<(), String> {
         let heading = Heading::of(text);
-        for (line, number) in text.lines().zip(1..).skip(heading.lines) {
-            let read = heading.entries(line).and_then(|entries| self.read_line(entries));
+        for (row, number) in heading.rows(text) {
+            let read = heading.entries(&row).and_then(|entries| self.read_line(entries));
             read.map_err(|error| format!("line {number}: {error}"))?;
         }
 

@@ -1,14 +1,21 @@
 //! The title lines and the header row above the entries of a text or CSV list.
 
+use std::borrow::Cow;
+
 use super::{is_like_address, without_comment, words};
 
 /// The last word in the name of a column that has the addresses, as in `dst_ip` or `IP address`.
 const ADDRESS_NAMES: [&str; 8] = ["ip", "address", "ipaddress", "cidr", "network", "prefix", "range", "subnet"];
 
+const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
+
+/// The most line breaks in the quoted cells of one row.
+const CELL_LINES_MAX: usize = 100;
+
 #[derive(Default)]
 pub(super) struct Heading {
     /// The number of lines that it takes.
-    pub(super) lines: usize,
+    lines: usize,
     /// Whether it has several lines, or punctuation.
     pub(super) is_prose: bool,
     /// Set if the rows do not start with their address.
@@ -31,6 +38,29 @@ impl Heading {
             heading.lines = index + 1;
         }
         heading
+    }
+
+    /// The rows below the heading, each with the number of its first line. In a table, a quoted cell may span lines.
+    pub(super) fn rows<'a>(&self, text: &'a str) -> impl Iterator<Item = (Cow<'a, str>, usize)> {
+        let mut lines = text.lines().zip(1..).skip(self.lines);
+        std::iter::from_fn(move || {
+            let (line, number) = lines.next()?;
+            if self.lines == 0 || !opens_quoted_cell(line) {
+                return Some((Cow::Borrowed(line), number));
+            }
+
+            // A quote that never closes must not swallow the rest of a list of bans.
+            let mut following = lines.clone().take(CELL_LINES_MAX);
+            let mut row = line.to_owned();
+            let mut joined = 0;
+            while has_odd_quotes(&row) {
+                let Some((next, _)) = following.next() else { return Some((Cow::Borrowed(line), number)) };
+                row = row + " " + next;
+                joined += 1;
+            }
+            lines.nth(joined - 1);
+            Some((Cow::Owned(row), number))
+        })
     }
 
     /// The part of a row that has its addresses.
@@ -56,7 +86,7 @@ struct Column {
 impl Column {
     /// The address column of a header row, if it has exactly one.
     fn named_in(header: &str) -> Option<Self> {
-        let delimiter = ['\t', ';', ',', '|'].into_iter().find(|delimiter| cells(header, *delimiter).count() > 1)?;
+        let delimiter = DELIMITERS.into_iter().find(|delimiter| cells(header, *delimiter).count() > 1)?;
         let mut candidates = cells(header, delimiter).enumerate().filter(|(_, name)| is_address_name(name));
 
         let (index, _) = candidates.next()?;
@@ -75,6 +105,16 @@ fn cells(row: &str, delimiter: char) -> impl Iterator<Item = &str> {
         is_quoted ^= c == '"';
         c == delimiter && !is_quoted
     })
+}
+
+/// Whether the line ends inside a cell that starts with a quote, as `Oslo,"2nd floor` does. `19" rack` starts no such cell.
+fn opens_quoted_cell(line: &str) -> bool {
+    let starts_cell = |(index, _): (usize, &str)| index == 0 || line[..index].ends_with(DELIMITERS);
+    !line.trim_start().starts_with('#') && has_odd_quotes(line) && line.match_indices('"').any(starts_cell)
+}
+
+fn has_odd_quotes(text: &str) -> bool {
+    text.matches('"').count() % 2 == 1
 }
 
 fn is_blank(line: &str) -> bool {
@@ -106,6 +146,10 @@ mod tests {
             "Report,,\nExported: 01/02/2026 12:30:00,,\n,,\nip,no.,note\n192.0.2.1,1,a\n2001:db8::/32,2,b",
             "Offices\n\nname,IP address\n\"Berlin, 2nd floor\",192.0.2.1\n# closed\nOslo,2001:db8::/32",
             "sep=;\nname;dst_ip;reporter\na;192.0.2.1;198.51.100.1\n;2001:db8::/32;\n",
+            "name,ip\n\"Berlin\n2nd floor\",192.0.2.1\nOslo,2001:db8::/32",
+            "ip,note\n192.0.2.1,\"was\n198.51.100.1\"\n2001:db8::/32,b",
+            "ip,note\n192.0.2.1,19\" rack\n2001:db8::/32,23\" rack",
+            "ip,note\n192.0.2.1,\"unclosed\n2001:db8::/32,b",
             "name;ip\n;192.0.2.1\nb;2001:db8::/32",
             "\tcidr\n0\t192.0.2.1\n1\t2001:db8::/32",
         ] {
