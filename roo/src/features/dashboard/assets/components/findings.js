@@ -42,6 +42,8 @@ export function pageOf({ check, subject }) {
   const about = aboutOf(check);
   if (about === "cluster" || about === "node" || about === "port") return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
+  // The name of a route always has a colon, as in `shop.example:https`, and that of a policy never has one.
+  if (about === "route" && !subject.includes(":")) return { section: "policies", link: href("policies", subject) };
   if (about === "route") return { section: "routes", link: href("routes", subject, { range: param("range") }) };
   if (about === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
   if (about === "certificate") return { section: "certificates", link: href("certificates", subject) };
