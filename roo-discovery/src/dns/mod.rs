@@ -105,7 +105,8 @@ impl Server {
         let is_loaded = self.registry.is_loaded();
         let snapshot = self.registry.snapshot_for(client);
         let unhealthy = self.unhealthy.borrow().clone();
-        let zone = Zone { snapshot: &snapshot, unhealthy: &unhealthy, is_loaded };
+        let checked = self.registry.snapshot();
+        let zone = Zone { snapshot: &snapshot, checked: &checked, unhealthy: &unhealthy, is_loaded };
         response::respond(query, (self.allows)(client), transport, &zone)
     }
 }

@@ -125,14 +125,24 @@ mod tests {
     use super::*;
 
     fn code(query: &[u8], is_allowed: bool) -> Option<ResponseCode> {
-        let zone = Zone { snapshot: &Default::default(), unhealthy: &Default::default(), is_loaded: false };
+        let zone = Zone {
+            snapshot: &Default::default(),
+            checked: &Default::default(),
+            unhealthy: &Default::default(),
+            is_loaded: false,
+        };
         let response = respond(query, is_allowed, Transport::Udp, &zone)?;
         Some(Message::from_vec(&response).unwrap().metadata.response_code)
     }
 
     #[test]
     fn the_zone_has_a_name_server_and_the_do_bit_is_copied() {
-        let zone = Zone { snapshot: &Default::default(), unhealthy: &Default::default(), is_loaded: true };
+        let zone = Zone {
+            snapshot: &Default::default(),
+            checked: &Default::default(),
+            unhealthy: &Default::default(),
+            is_loaded: true,
+        };
         for dnssec_ok in [false, true] {
             let (mut query, mut edns) = (Message::query(), Edns::new());
             edns.set_dnssec_ok(dnssec_ok);

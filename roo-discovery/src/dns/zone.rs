@@ -14,7 +14,10 @@ const TTL: u32 = 1;
 
 /// The data that queries are answered from.
 pub(super) struct Zone<'a> {
+    /// The records as the client needs them.
     pub(super) snapshot: &'a Snapshot,
+    /// The records as the proxy has them. It checks a labelled instance on loopback, while the client gets the machine's address.
+    pub(super) checked: &'a Snapshot,
     /// Addresses that the proxy's health checks have taken out.
     pub(super) unhealthy: &'a BTreeSet<SocketAddr>,
     /// Until the cluster's records are loaded, a missing name may still exist.
@@ -65,7 +68,15 @@ impl Zone<'_> {
     }
 
     fn is_healthy(&self, instance: &Instance) -> bool {
-        ip(instance).is_none_or(|ip| !self.unhealthy.contains(&SocketAddr::new(ip, instance.address.port)))
+        if self.unhealthy.is_empty() {
+            return true;
+        }
+
+        let address = self.checked.address_of(instance);
+        match address.host {
+            Host::Ip(ip) => !self.unhealthy.contains(&SocketAddr::new(ip.to_canonical(), address.port)),
+            Host::Name(_) => true,
+        }
     }
 
     fn host(&self, name: &str) -> Option<Vec<RData>> {

@@ -49,6 +49,7 @@ impl Registry {
         !caller.to_canonical().is_loopback()
             && self.0.snapshots.borrow().loopback_hosts().next().is_some()
             && self.is_cluster_on_this_machine()
+            && !is_own_address(caller.to_canonical())
     }
 
     /// In a cluster of several machines, a loopback address may stand for any of them, so it cannot be replaced.
@@ -70,15 +71,22 @@ fn without_loopback(host: &HostRecord, machine_address: impl FnOnce() -> Option<
     host
 }
 
-/// The source address of the default route. Connecting a UDP socket only consults the routing table, and sends nothing.
+/// The source address of the default route.
 fn default_route_address() -> Option<IpAddr> {
-    let source = |any: IpAddr, target: IpAddr| {
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect((target, 9)).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    source(Ipv4Addr::UNSPECIFIED.into(), UNROUTED_V4.into())
-        .or_else(|| source(Ipv6Addr::UNSPECIFIED.into(), UNROUTED_V6.into()))
+    source_address(UNROUTED_V4.into()).or_else(|| source_address(UNROUTED_V6.into()))
+}
+
+/// A program that connects to an address of its own machine has that address as its source too.
+fn is_own_address(address: IpAddr) -> bool {
+    source_address(address) == Some(address)
+}
+
+/// The source address of packets to `target`. Connecting a UDP socket only consults the routing table, and sends nothing.
+fn source_address(target: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr = if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((target, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }
 
 #[cfg(test)]

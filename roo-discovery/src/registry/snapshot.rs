@@ -1,6 +1,6 @@
 //! All hosts and instances at one moment, in persistent maps: a copy is O(1) and a change O(log n).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
@@ -98,6 +98,18 @@ impl Snapshot {
     /// The instances of a service that take requests.
     pub fn up<'a>(&'a self, service: &str) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
         self.instances(service).filter(|instance| instance.state == State::Up)
+    }
+
+    /// The services in which these records have an instance that takes requests, sorted and each once.
+    pub fn services_of<'a>(&self, ids: impl Iterator<Item = &'a RecordId>) -> Vec<String> {
+        let mut services = BTreeSet::new();
+        for record in ids.filter_map(|id| self.get(id)) {
+            match record {
+                Record::Host(host) => services.extend(host.instances().iter().map(|it| it.service.to_string())),
+                Record::Instance(it) => services.extend((it.state == State::Up).then(|| it.service.to_string())),
+            }
+        }
+        services.into_iter().collect()
     }
 
     /// The instances of all services in any state.
