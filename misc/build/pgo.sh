@@ -26,6 +26,9 @@ output=$1
 training=("${@:2}")
 profdata=$(find_llvm_profdata) || die "llvm-profdata of rustc's LLVM $(rustc_llvm_version) is missing. Run: misc/install.sh pgo"
 [ ! -v CARGO_ENCODED_RUSTFLAGS ] || die "CARGO_ENCODED_RUSTFLAGS would replace the flags for the profile: unset it, and put your flags in RUSTFLAGS"
+# The training opens over 2,000 connections, and a login shell allows only 1,024 files.
+ulimit -Sn hard
+[ "$(ulimit -n)" -ge 8192 ] || die "the training needs 8192 open files, and the hard limit is $(ulimit -n): raise it, as with docker run --ulimit nofile=65536"
 host=$(rustc --print host-tuple)
 target=$(${CARGO:-cargo} metadata --no-deps --format-version 1 | grep -oP '"target_directory":"\K[^"]+')
 work=$target/pgo
