@@ -91,7 +91,7 @@ fn is_credential(name: &str, value: &str) -> bool {
 pub(crate) fn is_secret_name(name: &[u8]) -> bool {
     const PARTS: [&str; 10] =
         ["token", "secret", "passw", "passphrase", "pwd", "signature", "credential", "auth", "session", "jwt"];
-    const NAMES: [&str; 6] = ["pass", "sig", "sid", "code", "otp", "pin"];
+    const NAMES: [&str; 7] = ["pass", "sig", "sid", "code", "otp", "pin", "awsaccesskeyid"];
 
     let has_part = |part: &&str| name.windows(part.len()).any(|window| window == part.as_bytes());
     name.ends_with(b"key") || NAMES.iter().any(|known| name == known.as_bytes()) || PARTS.iter().any(has_part)

@@ -110,6 +110,7 @@ mod tests {
             ("/a?token=x", "/a?token=***"),
             ("/a?access_token=x&b=c", "/a?access_token=***&b=c"),
             ("/a?b=c&API_KEY=x", "/a?b=c&API_KEY=***"),
+            ("/a?AWSAccessKeyId=x&Expires=1", "/a?AWSAccessKeyId=***&Expires=1"),
             ("/a?X-Amz-Signature=x&X-Amz-Date=y", "/a?X-Amz-Signature=***&X-Amz-Date=y"),
             ("/a?to%6ben=x", "/a?to%6ben=***"),
             ("/a?Authorization=Basic%20x=", "/a?Authorization=***"),
