@@ -95,6 +95,7 @@ pub use http_client::{Connecting, Network, Verifier, set_network};
 pub use issuer::account::account_url;
 pub use issuer::account::rollover::{RollOverError, roll_over};
 pub use issuer::ca_check::{CaProblem, ca_problem};
+pub use issuer::left_over_txt::left_over_txt;
 pub use issuer::order::stored::order_waits_for;
 pub use issuer::{CLAIM, Issuer};
 pub use probe::Probe;

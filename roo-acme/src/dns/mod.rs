@@ -176,6 +176,11 @@ impl DnsConfig {
         propagation::check(self, record).await
     }
 
+    /// Whether Roo can see a value that a removal has left behind. acme-dns and dynamic DNS services overwrite theirs instead.
+    pub(crate) fn can_check_removal(&self) -> bool {
+        !self.wait.is_zero() && !self.keeps_one_value() && !matches!(self.writer, DnsWriter::AcmeDns(_))
+    }
+
     /// Whether the writer keeps a single TXT value, so that orders must take turns.
     pub(crate) fn keeps_one_value(&self) -> bool {
         matches!(&self.writer, DnsWriter::Provider(provider) if !provider.hosts_zones())

@@ -14,6 +14,7 @@ pub(crate) mod failures;
 pub(crate) mod job;
 pub(crate) mod key_policy;
 pub(crate) mod ledger_cache;
+pub(crate) mod left_over_txt;
 pub(crate) mod order;
 pub(crate) mod outcome;
 pub(crate) mod prober;

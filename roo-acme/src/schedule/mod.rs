@@ -17,6 +17,7 @@ pub(crate) mod limit_scope;
 pub(crate) mod next_attempt;
 pub(crate) mod on_demand;
 pub(crate) mod queue;
+pub(crate) mod removed_txt;
 pub(crate) mod request;
 pub(crate) mod request_result;
 pub(crate) mod settings_change;

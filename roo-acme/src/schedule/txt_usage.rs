@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::rate_limits::later;
 use crate::dns::{DnsRecord, TxtSet};
+use crate::schedule::removed_txt::RemovedTxt;
 use crate::storage::timestamp;
 
 /// A longer TTL is not waited out: CAs limit their caches.
@@ -28,6 +29,8 @@ pub(crate) struct TxtUsage {
     cached: BTreeMap<String, (Use, BTreeSet<String>)>,
     /// One for all names: DuckDNS shares its value among subdomains.
     turn: Option<Use>,
+    #[serde(skip_serializing_if = "RemovedTxt::is_empty")]
+    pub(crate) removed: RemovedTxt,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

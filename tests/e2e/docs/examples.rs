@@ -132,6 +132,8 @@ async fn run_block(stage: &mut Stage<'_>, block: &Block) -> Result<()> {
         }
         "sh swarm" => swarm::commands(&block.body).iter().try_for_each(|line| swarm::check_is_tested(line)),
         "yaml" => block.body.lines().try_for_each(labels::check_is_known),
+        // The test of the DNS providers runs the only such script.
+        "shell" => Ok(()),
         "console" | "ini" | "diagram" => Ok(()),
         other => bail!("unknown fence `{other}`"),
     }

@@ -36,12 +36,20 @@ fn advice(error: &Error, text: &str) -> (OrderErrorKind, &'static str) {
             (DnsProvider, "check that this node can reach the API, and HTTPS_PROXY")
         }
         (Error::NotFound, ..) | (_, Some(404), _) => (DnsZone, "check that the account has this zone"),
-        (_, None, _) if text.contains("zone found for") || text.contains("zone not found") => {
+        (_, None, _) if says_zone_is_missing(text) => {
             (DnsZone, "check that the account has this zone, and that the credentials may edit it")
         }
         (Error::Response(_) | Error::Serialize(_) | Error::Parse(_), None, _) => (DnsProvider, "Roo will try again"),
         _ => (DnsCredentials, "check that the credentials are valid and may edit this zone"),
     }
+}
+
+/// Each client of the library has its own words, such as "Linode domain shop.example not found", or "No IONOS zone found".
+fn says_zone_is_missing(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let names_zone = ["zone", "domain", "dns record"].iter().any(|word| text.contains(word));
+    let phrases = ["not found", "found for", "zone matches"];
+    names_zone && phrases.iter().any(|phrase| text.contains(phrase))
 }
 
 /// `text` on one line, without credentials, the queries of URLs, and what follows an HTTP authentication scheme.
@@ -87,6 +95,20 @@ pub(super) fn redact(text: &str, credentials: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_zone_is_recognised_in_the_words_of_each_client() {
+        for text in [
+            "DNS Record a.shop.example not found",
+            "Linode domain shop.example not found",
+            "No data found for domain: shop.example",
+            "No Yandex Cloud DNS zone matches origin shop.example",
+            "Infomaniak: no managed DNS zone found for 'shop.example'",
+        ] {
+            assert_eq!(describe(&Error::Api(text.to_owned()), &[]).0, DnsZone, "{text}");
+        }
+        assert_eq!(describe(&Error::Api("API key not found".to_owned()), &[]).0, DnsCredentials);
+    }
 
     #[test]
     fn credentials_are_removed_in_every_spelling() {

@@ -2,11 +2,15 @@
 //!
 //! With Hetzner and Route 53, Roo waits up to 60 s for each change to finish.
 
+mod autodns;
 mod cloudflare;
 mod desec;
 mod failure;
+mod gcloud;
 mod hetzner;
+mod ipv64;
 mod kind;
+mod library;
 mod namecheap;
 mod one_value;
 mod ovh;
@@ -19,12 +23,12 @@ mod table_test;
 mod variables;
 
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dns_update::{DnsRecordType, DnsUpdater};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
 pub use kind::DnsProviderKind;
@@ -32,13 +36,16 @@ pub use variables::DnsVariables;
 
 use super::addresses::{self, Listing};
 use super::{DnsConfig, DnsError, DnsRecord, Lookup, parse};
+use crate::error::OrderErrorKind;
+use autodns::AutoDns;
 use cloudflare::Cloudflare;
+use gcloud::Gcloud;
 use hetzner::Hetzner;
 use namecheap::Namecheap;
 use ovh::Ovh;
 use powerdns::PowerDns;
 use route53::Route53;
-use table::{PROVIDERS, Row, SHORT_TTL_PROVIDERS, SLOW_PROVIDERS};
+use table::{PROVIDERS, Row, SHORT_TTL_PROVIDERS, SLOW_PROVIDERS, UNSUPPORTED};
 use variables::{Values, Variable};
 
 /// A client for the API of a DNS provider, with its credentials.
@@ -58,6 +65,8 @@ enum Client {
     Library(DnsUpdater),
     OneValue(DnsUpdater),
     PowerDns(DnsUpdater, PowerDns),
+    AutoDns(AutoDns),
+    Gcloud(Gcloud),
     Namecheap(Namecheap),
     Hetzner(Hetzner),
     Ovh(Ovh),
@@ -74,6 +83,15 @@ impl DnsProvider {
     /// The names of all built-in providers, sorted.
     pub fn names() -> impl Iterator<Item = &'static str> {
         PROVIDERS.iter().map(|row| row.name)
+    }
+
+    /// For a provider of lego that is not built in because its client is faulty: what to use instead.
+    pub fn why_unsupported(name: &str) -> Option<String> {
+        let (name, fault) = UNSUPPORTED.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
+        Some(format!(
+            "the DNS provider {name} is not supported, because its client {fault}. Make _acme-challenge a CNAME to a zone at \
+             a supported provider, or use acme-dns:URL, or hook:PROGRAM with a tool such as Lexicon"
+        ))
     }
 
     /// The variables that hold a credential of any provider.
@@ -144,38 +162,75 @@ impl DnsProvider {
         ttl: Option<u32>,
         change: Change,
     ) -> Result<(), DnsError> {
-        let Inner { row, values, client, write_lock } = &*self.0;
         let zone = match Lookup::new(config.resolver)?.zone(&record.name).await {
             // The API of a dynamic DNS service takes no zone.
             Err(_) if !self.hosts_zones() => record.name.clone(),
             found => found?,
         };
-        let write_lock = write_lock.lock().await;
-        let ttl = ttl.unwrap_or(if record.address().is_some() { self.address_ttl() } else { row.ttl });
+        let ttl = ttl.unwrap_or(if record.address().is_some() { self.address_ttl() } else { self.0.row.ttl });
+        self.in_zone_or_parent(zone, |zone| self.apply_in(config, zone, record, ttl, change).boxed()).await
+    }
 
-        let applied = match client {
+    /// Runs `call` with `zone`. If the account lacks that zone, tries its parents up to the registered domain: Bunny's name
+    /// servers, for example, have an SOA record at every name, so each name looks like a zone.
+    async fn in_zone_or_parent<'a, T>(
+        &self,
+        zone: String,
+        call: impl Fn(String) -> BoxFuture<'a, dns_update::Result<T>>,
+    ) -> Result<T, DnsError> {
+        let registered = psl::domain_str(&zone).unwrap_or(&zone);
+        let mut candidate = zone.as_str();
+        loop {
+            let error = match call(candidate.to_owned()).await {
+                Ok(result) => return Ok(result),
+                Err(error) => self.error(candidate.to_owned(), &error),
+            };
+
+            let has_parent = self.hosts_zones() && candidate.len() > registered.len();
+            match candidate.split_once('.') {
+                Some((_, parent)) if has_parent && error.kind() == OrderErrorKind::DnsZone => candidate = parent,
+                _ => return Err(error),
+            }
+        }
+    }
+
+    async fn apply_in(
+        &self,
+        config: &DnsConfig,
+        zone: String,
+        record: &DnsRecord,
+        ttl: u32,
+        change: Change,
+    ) -> dns_update::Result<()> {
+        let Inner { values, client, write_lock, .. } = &*self.0;
+        let write_lock = write_lock.lock().await;
+        let update =
+            async |updater: &DnsUpdater, zone: &str| library::apply(updater, zone, record, ttl, change).boxed().await;
+
+        match client {
             Client::Library(DnsUpdater::Cloudflare(_)) if record.address().is_some() => {
-                Cloudflare::new(&values.at(0)).apply(&parse(&zone)?.to_utf8(), record, ttl, change).await
+                Cloudflare::new(&values.at(0)).apply(&unicode(&zone), record, ttl, change).await
             }
             Client::Library(updater @ DnsUpdater::Desec(_)) if record.address().is_some() && change == Change::Add => {
                 match desec::add_to_existing_set(&values.at(0), &zone, record).await {
-                    Err(dns_update::Error::NotFound) => update(updater, &zone, record, ttl, change).boxed().await,
+                    Err(dns_update::Error::NotFound) => update(updater, &zone).await,
                     other => other,
                 }
             }
             Client::PowerDns(updater, server) => {
-                let applied = update(updater, &zone, record, ttl, change).boxed().await;
+                let applied = update(updater, &zone).await;
                 if applied.is_ok() {
                     server.notify(&zone).await;
                 }
                 applied
             }
-            Client::Library(updater) => {
-                // Cloudflare names its zones in Unicode.
-                let is_unicode = matches!(updater, DnsUpdater::Cloudflare(_));
-                let origin = if is_unicode { parse(&zone)?.to_utf8() } else { zone.clone() };
-                update(updater, &origin, record, ttl, change).boxed().await
+            Client::Library(updater @ DnsUpdater::Cloudflare(_)) => update(updater, &unicode(&zone)).await,
+            Client::Library(updater @ DnsUpdater::Ipv64(_)) => {
+                update(updater, &ipv64::zone_of(&values.at(0), &record.name).await?).await
             }
+            Client::AutoDns(autodns) if change == Change::Remove => autodns.remove(&zone, record, ttl).await,
+            Client::Library(updater) | Client::AutoDns(AutoDns { updater, .. }) => update(updater, &zone).await,
+            Client::Gcloud(gcloud) => update(&gcloud.updater(&zone).await?, &zone).await,
             Client::OneValue(updater) => one_value::apply(updater, record, ttl, change).boxed().await,
             Client::Namecheap(namecheap) => namecheap.apply(&zone, record, ttl, change).await,
             Client::Hetzner(hetzner) => hetzner.apply(&zone, record, ttl, change).await,
@@ -192,9 +247,7 @@ impl DnsProvider {
                 }
                 applied.map(drop)
             }
-        };
-
-        applied.map_err(|error| self.error(zone, &error))
+        }
     }
 
     /// Repeats the call that brings changes to the name servers, if the provider has one.
@@ -215,24 +268,38 @@ impl DnsProvider {
     }
 
     pub(super) async fn addresses(&self, config: &DnsConfig, name: &str) -> Result<Listing, DnsError> {
-        let (zone, mut listing) = (Lookup::new(config.resolver)?.zone(name).await?, Listing::new());
-        for record_type in [DnsRecordType::A, DnsRecordType::AAAA] {
-            let kind = record_type.as_str();
-            let listed = match &self.0.client {
-                Client::Library(DnsUpdater::Cloudflare(_)) => {
-                    Cloudflare::new(&self.0.values.at(0)).addresses(&parse(&zone)?.to_utf8(), name, kind).await
-                }
-                Client::Library(updater) | Client::OneValue(updater) | Client::PowerDns(updater, _) => {
-                    list(updater, &zone, name, record_type).boxed().await
-                }
-                Client::Namecheap(namecheap) => namecheap.addresses(&zone, name, kind).await,
-                Client::Hetzner(hetzner) => hetzner.addresses(&zone, name, kind).await,
-                Client::Ovh(ovh) => ovh.addresses(&zone, name, kind).await,
-                Client::Route53(route53) => route53.addresses(&zone, name, kind).await,
-            };
-            listing.extend(listed.map_err(|error| self.error(zone.clone(), &error))?);
+        let zone = Lookup::new(config.resolver)?.zone(name).await?;
+        let mut listing = Listing::new();
+        for kind in [DnsRecordType::A, DnsRecordType::AAAA] {
+            listing.extend(
+                self.in_zone_or_parent(zone.clone(), |zone| self.addresses_in(zone, name, kind).boxed()).await?,
+            );
         }
         Ok(listing)
+    }
+
+    async fn addresses_in(&self, zone: String, name: &str, record_type: DnsRecordType) -> dns_update::Result<Listing> {
+        let kind = record_type.as_str();
+        let list =
+            async |updater: &DnsUpdater, zone: &str| library::addresses(updater, zone, name, record_type).boxed().await;
+
+        match &self.0.client {
+            Client::Library(DnsUpdater::Cloudflare(_)) => {
+                Cloudflare::new(&self.0.values.at(0)).addresses(&unicode(&zone), name, kind).await
+            }
+            Client::Library(updater @ DnsUpdater::Ipv64(_)) => {
+                list(updater, &ipv64::zone_of(&self.0.values.at(0), name).await?).await
+            }
+            Client::Library(updater)
+            | Client::OneValue(updater)
+            | Client::PowerDns(updater, _)
+            | Client::AutoDns(AutoDns { updater, .. }) => list(updater, &zone).await,
+            Client::Gcloud(gcloud) => list(&gcloud.updater(&zone).await?, &zone).await,
+            Client::Namecheap(namecheap) => namecheap.addresses(&zone, name, kind).await,
+            Client::Hetzner(hetzner) => hetzner.addresses(&zone, name, kind).await,
+            Client::Ovh(ovh) => ovh.addresses(&zone, name, kind).await,
+            Client::Route53(route53) => route53.addresses(&zone, name, kind).await,
+        }
     }
 
     fn error(&self, zone: String, error: &dns_update::Error) -> DnsError {
@@ -241,32 +308,9 @@ impl DnsProvider {
     }
 }
 
-async fn list(updater: &DnsUpdater, zone: &str, name: &str, kind: DnsRecordType) -> dns_update::Result<Listing> {
-    let address = |record| match record {
-        dns_update::DnsRecord::A(address) => Some((IpAddr::V4(address), None)),
-        dns_update::DnsRecord::AAAA(address) => Some((IpAddr::V6(address), None)),
-        _ => None,
-    };
-    Ok(updater.list_rrset(name, kind, zone).await?.into_iter().filter_map(address).collect())
-}
-
-async fn update(
-    updater: &DnsUpdater,
-    zone: &str,
-    record: &DnsRecord,
-    ttl: u32,
-    change: Change,
-) -> dns_update::Result<()> {
-    let value = match record.address() {
-        Some(IpAddr::V4(address)) => dns_update::DnsRecord::A(address),
-        Some(IpAddr::V6(address)) => dns_update::DnsRecord::AAAA(address),
-        None => dns_update::DnsRecord::TXT(record.value.clone()),
-    };
-    let (name, kind, values) = (record.name.as_str(), value.as_type(), vec![value]);
-    match change {
-        Change::Add => updater.add_to_rrset(name, kind, ttl, values, zone).await,
-        Change::Remove => updater.remove_from_rrset(name, kind, values, zone).await,
-    }
+/// Cloudflare names its zones in Unicode.
+fn unicode(zone: &str) -> String {
+    parse(zone).map_or_else(|_| zone.to_owned(), |name| name.to_utf8())
 }
 
 /// `name` without its zone, or `apex` if it is the zone's own.

@@ -7,16 +7,15 @@ use base64::engine::general_purpose::STANDARD;
 use dns_update::DnsUpdater as Updater;
 use dns_update::providers::azuredns::{AzureDnsConfig, AzureEnvironment};
 use dns_update::providers::bluecatv2::BluecatV2Config;
-use dns_update::providers::edgedns::EdgeDnsConfig;
-use dns_update::providers::google_cloud_dns::GoogleCloudDnsConfig;
 use dns_update::providers::infoblox::InfobloxConfig;
-use dns_update::providers::joker::JokerAuth;
 use dns_update::providers::lightsail::LightsailConfig;
 use dns_update::providers::oraclecloud::OracleCloudConfig;
 use dns_update::providers::volcengine::VolcengineConfig;
 use dns_update::providers::yandexcloud::YandexCloudConfig;
 
 use super::Client;
+use super::autodns::AutoDns;
+use super::gcloud::Gcloud;
 use super::hetzner::Hetzner;
 use super::namecheap::Namecheap;
 use super::ovh::Ovh;
@@ -57,7 +56,7 @@ const AWS_ADVICE: &str = "Use an access key; IAM roles, profiles and credentials
 /// Propagation timeouts in minutes, where two are not enough. None is shorter than the default that lego documents.
 #[rustfmt::skip]
 pub(super) const SLOW_PROVIDERS: &[(u64, &[&str])] = &[
-    (6, &["cloudns", "desec", "domeneshop", "dynu", "edgedns", "gcloud", "gcore", "hurricane", "inwx", "simply", "volcengine", "zoneee"]),
+    (6, &["cloudns", "desec", "domeneshop", "dynu", "gcloud", "gcore", "hurricane", "inwx", "simply", "volcengine", "zoneee"]),
     (10, &["porkbun", "transip"]),
     (20, &["gandiv5", "glesys", "ionos", "linode", "namedotcom", "namesilo", "netcup"]),
     (60, &["dreamhost", "namecheap"]),
@@ -65,6 +64,16 @@ pub(super) const SLOW_PROVIDERS: &[(u64, &[&str])] = &[
 
 /// These accept a TTL of 30 s, which address records get in place of the row's.
 pub(super) const SHORT_TTL_PROVIDERS: &[&str] = &["azuredns", "digitalocean", "gcloud", "ns1", "pdns", "route53"];
+
+/// Providers of lego whose clients in `dns-update` 0.6.1 do not work, each with the reason that a user gets.
+pub(super) const UNSUPPORTED: &[(&str, &str)] = &[
+    ("constellix", "cannot create a record"),
+    ("easydns", "cannot read a zone"),
+    ("edgedns", "signs its requests wrongly"),
+    ("hostingde", "cannot renew a certificate"),
+    ("joker", "can delete the whole zone after an error page"),
+    ("ultradns", "cannot create a record"),
+];
 
 /// Sorted by name.
 #[rustfmt::skip]
@@ -74,7 +83,7 @@ pub(super) const PROVIDERS: &[Row] = &[
         .advice("Use an access key; RAM roles are not supported"),
     row("arvancloud", 600, &[secret("ARVANCLOUD_API_KEY")], |v| library(Updater::new_arvancloud(v.at(0), None))),
     row("autodns", 600, &[plain("AUTODNS_API_USER"), secret("AUTODNS_API_PASSWORD"), plain("AUTODNS_CONTEXT").optional()],
-        |v| library(Updater::new_autodns(v.at(0), v.at(1), v.number(2)?, None))),
+        |v| AutoDns::new(&v.at(0), &v.at(1), v.number(2)?).map(Client::AutoDns)),
     row("azuredns", 60, &[plain("AZURE_TENANT_ID"), plain("AZURE_CLIENT_ID"), token("AZURE_CLIENT_SECRET"), plain("AZURE_SUBSCRIPTION_ID"), plain("AZURE_RESOURCE_GROUP"), plain("AZURE_ENVIRONMENT").optional()], azuredns)
         .advice("Use a client secret; certificates and managed identities are not supported"),
     row("baiducloud", 300, &[token("BAIDUCLOUD_ACCESS_KEY_ID"), token("BAIDUCLOUD_SECRET_ACCESS_KEY")], |v| library(Updater::new_baiducloud(v.at(0), v.at(1), None))),
@@ -86,7 +95,6 @@ pub(super) const PROVIDERS: &[Row] = &[
     row("cloudns", 60, &[secret("CLOUDNS_AUTH_PASSWORD"), plain("CLOUDNS_AUTH_ID").optional(), plain("CLOUDNS_SUB_AUTH_ID").optional()],
         |v| v.either(1, 2).and_then(|()| library(Updater::new_cloudns(v.get(1), v.get(2), v.at(0), None))))
         .advice("Set one of the two IDs"),
-    row("constellix", 60, &[token("CONSTELLIX_API_KEY"), token("CONSTELLIX_SECRET_KEY")], |v| library(Updater::new_constellix(v.at(0), v.at(1), None))),
     row("cpanel", 300, &[plain("CPANEL_BASE_URL"), plain("CPANEL_USERNAME"), token("CPANEL_TOKEN")], |v| library(Updater::new_cpanel(v.url(0)?, v.at(1), v.at(2), None)))
         .advice("Use a cPanel token; WHM is not supported"),
     row("ddnss", 120, &[token("DDNSS_KEY")], |v| one_value(Updater::new_ddnss(v.at(0), None))),
@@ -101,22 +109,18 @@ pub(super) const PROVIDERS: &[Row] = &[
     row("dreamhost", 300, &[token("DREAMHOST_API_KEY")], |v| library(Updater::new_dreamhost(v.at(0), None))),
     row("duckdns", 60, &[token("DUCKDNS_TOKEN")], |v| one_value(Updater::new_duckdns(v.at(0), None))),
     row("dynu", 300, &[token("DYNU_API_KEY")], |v| library(Updater::new_dynu(v.at(0), None))),
-    row("easydns", 300, &[token("EASYDNS_TOKEN"), token("EASYDNS_KEY")], |v| library(Updater::new_easydns(v.at(0), v.at(1), None))),
-    row("edgedns", 120, &[plain("AKAMAI_HOST"), token("AKAMAI_CLIENT_TOKEN"), token("AKAMAI_CLIENT_SECRET"), token("AKAMAI_ACCESS_TOKEN"), token("AKAMAI_ACCOUNT_SWITCH_KEY").optional()],
-        |v| library(Updater::new_edgedns(EdgeDnsConfig { host: v.at(0), client_token: v.at(1), client_secret: v.at(2), access_token: v.at(3), account_switch_key: v.get(4), request_timeout: None })))
-        .advice("An .edgerc file is not supported"),
     row("exoscale", 120, &[token("EXOSCALE_API_KEY"), token("EXOSCALE_API_SECRET")], |v| library(Updater::new_exoscale(v.at(0), v.at(1), None))),
     row("freemyip", 3600, &[token("FREEMYIP_TOKEN")], |v| one_value(Updater::new_freemyip(v.at(0), None))),
     row("gandiv5", 300, &[token("GANDIV5_PERSONAL_ACCESS_TOKEN")], |v| library(Updater::new_gandiv5(v.at(0), None)))
         .advice("The old GANDIV5_API_KEY is not supported"),
-    row("gcloud", 120, &[secret("GCE_SERVICE_ACCOUNT"), plain("GCE_PROJECT").optional(), plain("GCE_ZONE_ID").optional(), plain("GCE_IMPERSONATE_SERVICE_ACCOUNT").optional()], gcloud)
-        .advice("Use a service account's JSON key; default credentials are not supported"),
+    row("gcloud", 120, &[secret("GCE_SERVICE_ACCOUNT"), plain("GCE_PROJECT").optional(), plain("GCE_ZONE_ID").optional()], gcloud)
+        .advice("Use a service account's JSON key; default credentials and impersonation are not supported"),
     row("gcore", 120, &[token("GCORE_PERMANENT_API_TOKEN")], |v| library(Updater::new_gcore(v.at(0), None))),
     row("glesys", 60, &[plain("GLESYS_API_USER"), token("GLESYS_API_KEY")], |v| library(Updater::new_glesys(v.at(0), v.at(1), None))),
-    row("godaddy", 600, &[token("GODADDY_API_KEY"), token("GODADDY_API_SECRET")], |v| library(Updater::new_godaddy(v.at(0), v.at(1), None))),
+    row("godaddy", 600, &[token("GODADDY_API_KEY"), token("GODADDY_API_SECRET")], |v| library(Updater::new_godaddy(v.at(0), v.at(1), None)))
+        .advice("Use a key with its secret; the newer tokens are not supported"),
     row("hetzner", 60, &[token("HETZNER_API_TOKEN")], |v| Ok(Client::Hetzner(Hetzner::new(&v.at(0)))))
         .advice("Use a read and write token of the Cloud API; the old HETZNER_API_KEY is not supported"),
-    row("hostingde", 120, &[token("HOSTINGDE_API_KEY")], |v| library(Updater::new_hostingde(v.at(0), None))),
     row("hostinger", 120, &[token("HOSTINGER_API_TOKEN")], |v| library(Updater::new_hostinger(v.at(0), None))),
     row("huaweicloud", 300, &[token("HUAWEICLOUD_ACCESS_KEY_ID"), token("HUAWEICLOUD_SECRET_ACCESS_KEY"), plain("HUAWEICLOUD_REGION")], |v| library(Updater::new_huaweicloud(v.at(0), v.at(1), v.at(2), None))),
     row("hurricane", 300, &[secret("HURRICANE_TOKENS")], hurricane)
@@ -129,11 +133,9 @@ pub(super) const PROVIDERS: &[Row] = &[
         .advice("Two-factor authentication is not supported"),
     row("ionos", 300, &[token("IONOS_API_KEY")], |v| library(Updater::new_ionos(v.at(0), None))),
     row("ipv64", 60, &[token("IPV64_API_KEY")], |v| library(Updater::new_ipv64(v.at(0), None))),
-    row("joker", 300, &[token("JOKER_API_KEY").optional(), plain("JOKER_USERNAME").optional(), secret("JOKER_PASSWORD").optional()], joker)
-        .advice("Set the key, or the user and password, of DMAPI; the SVC mode is not supported"),
-    row("lightsail", 60, &[AWS_KEY_ID, AWS_SECRET, AWS_SESSION, plain("LIGHTSAIL_REGION").optional(), plain("DNS_ZONE").optional()],
-        |v| library(Updater::new_lightsail(LightsailConfig { access_key_id: v.at(0), secret_access_key: v.at(1), session_token: v.get(2), region: v.get(3), domain: v.get(4), request_timeout: None })))
-        .advice(AWS_ADVICE),
+    row("lightsail", 60, &[AWS_KEY_ID, AWS_SECRET, plain("LIGHTSAIL_REGION").optional(), plain("DNS_ZONE").optional()],
+        |v| library(Updater::new_lightsail(LightsailConfig { access_key_id: v.at(0), secret_access_key: v.at(1), session_token: None, region: v.get(2), domain: v.get(3), request_timeout: None })))
+        .advice("Use a permanent access key; session tokens, IAM roles and profiles are not supported"),
     row("linode", 300, &[token("LINODE_TOKEN")], |v| library(Updater::new_linode(v.at(0), None))),
     row("luadns", 300, &[plain("LUADNS_API_USERNAME"), token("LUADNS_API_TOKEN")], |v| library(Updater::new_luadns(v.at(0), v.at(1), None))),
     row("mythicbeasts", 120, &[plain("MYTHICBEASTS_USERNAME"), secret("MYTHICBEASTS_PASSWORD")], |v| library(Updater::new_mythicbeasts(v.at(0), v.at(1), None))),
@@ -141,7 +143,8 @@ pub(super) const PROVIDERS: &[Row] = &[
         .advice("Unlike lego, Roo needs the public IPv4 address that the account allows"),
     row("namedotcom", 300, &[plain("NAMECOM_USERNAME"), token("NAMECOM_API_TOKEN")], |v| library(Updater::new_namedotcom(v.at(0), v.at(1), None))),
     row("namesilo", 3600, &[token("NAMESILO_API_KEY")], |v| library(Updater::new_namesilo(v.at(0), None))),
-    row("netcup", 300, &[plain("NETCUP_CUSTOMER_NUMBER"), token("NETCUP_API_KEY"), secret("NETCUP_API_PASSWORD")], |v| library(Updater::new_netcup(v.at(0), v.at(1), v.at(2), None))),
+    row("netcup", 300, &[plain("NETCUP_CUSTOMER_NUMBER"), token("NETCUP_API_KEY"), secret("NETCUP_API_PASSWORD")], |v| library(Updater::new_netcup(v.at(0), v.at(1), v.at(2), None)))
+        .advice("The zone must have a record already; the API for domains from August 2026 on is not supported"),
     row("netlify", 300, &[token("NETLIFY_TOKEN")], |v| library(Updater::new_netlify(v.at(0), None))),
     row("nifcloud", 120, &[token("NIFCLOUD_ACCESS_KEY_ID"), token("NIFCLOUD_SECRET_ACCESS_KEY")], |v| library(Updater::new_nifcloud(v.at(0), v.at(1), None))),
     row("ns1", 120, &[token("NS1_API_KEY")], |v| library(Updater::new_ns1(v.at(0), None))),
@@ -165,8 +168,6 @@ pub(super) const PROVIDERS: &[Row] = &[
     row("tencentcloud", 600, &[token("TENCENTCLOUD_SECRET_ID"), token("TENCENTCLOUD_SECRET_KEY"), plain("TENCENTCLOUD_REGION").optional(), token("TENCENTCLOUD_SESSION_TOKEN").optional()],
         |v| library(Updater::new_tencentcloud(v.at(0), v.at(1), v.get(2), v.get(3), None))),
     row("transip", 60, &[plain("TRANSIP_ACCOUNT_NAME"), secret("TRANSIP_PRIVATE_KEY")], |v| library(Updater::new_transip(v.at(0), pem(v.at(1)), true, None))),
-    row("ultradns", 120, &[plain("ULTRADNS_USERNAME"), secret("ULTRADNS_PASSWORD"), plain("ULTRADNS_ENDPOINT").optional()],
-        |v| library(Updater::new_ultradns(v.at(0), v.at(1), v.get(2).map(|_| v.url(2)).transpose()?, None))),
     row("vercel", 60, &[token("VERCEL_API_TOKEN"), plain("VERCEL_TEAM_ID").optional()], |v| library(Updater::new_vercel(v.at(0), v.get(1), None))),
     row("volcengine", 600, &[token("VOLC_ACCESSKEY"), token("VOLC_SECRETKEY"), plain("VOLC_REGION").optional(), plain("VOLC_HOST").optional(), plain("VOLC_SCHEME").optional()],
         |v| library(Updater::new_volcengine(VolcengineConfig { access_key: v.at(0), secret_key: v.at(1), region: v.get(2), host: v.get(3), scheme: v.get(4), request_timeout: None }))),
@@ -218,14 +219,8 @@ fn gcloud(v: &Values) -> Built {
     let key = serde_json::from_str::<serde_json::Value>(&v.at(0)).ok().filter(|key| key["private_key"].is_string());
     let key = key.ok_or_else(|| v.invalid(0, "a service account's JSON key"))?;
     let project = v.get(1).or_else(|| key["project_id"].as_str().map(str::to_owned));
-    library(Updater::new_google_cloud_dns(GoogleCloudDnsConfig {
-        service_account_json: v.at(0),
-        project_id: project.ok_or("gcloud needs GCE_PROJECT, because the key names no project")?,
-        managed_zone: v.get(2),
-        private_zone: false,
-        impersonate_service_account: v.get(3),
-        request_timeout: None,
-    }))
+    let project = project.ok_or("gcloud needs GCE_PROJECT, because the key names no project")?;
+    Ok(Client::Gcloud(Gcloud { key: v.at(0), project, managed_zone: v.get(2) }))
 }
 
 fn hurricane(v: &Values) -> Built {
@@ -238,11 +233,4 @@ fn hurricane(v: &Values) -> Built {
         tokens.ok_or_else(|| v.invalid(0, "NAME:TOKEN pairs, separated by commas"))?,
         None,
     ))
-}
-
-fn joker(v: &Values) -> Built {
-    v.either(0, 1)?;
-    v.either(0, 2)?;
-    let by_password = || JokerAuth::UsernamePassword { username: v.at(1), password: v.at(2) };
-    library(Updater::new_joker(v.get(0).map_or_else(by_password, JokerAuth::ApiKey), None))
 }

@@ -3,6 +3,22 @@ use super::variables::Variable;
 
 const MANUAL: &str = include_str!("../../../../docs/reference/dns-providers.md");
 
+/// By `tests/e2e/by_records/providers`.
+const TESTED_WITH_MOCK: [&str; 12] = [
+    "azuredns",
+    "cloudflare",
+    "desec",
+    "digitalocean",
+    "duckdns",
+    "gcloud",
+    "godaddy",
+    "hetzner",
+    "namecheap",
+    "ovh",
+    "porkbun",
+    "route53",
+];
+
 fn manual_row(row: &Row) -> String {
     let name = |variable: &Variable| match variable.alias {
         Some(alias) => format!("`{}` or `{alias}`", variable.name),
@@ -12,7 +28,12 @@ fn manual_row(row: &Row) -> String {
         let variables = row.variables.iter().filter(|variable| variable.is_required == is_required);
         variables.map(name).collect::<Vec<_>>().join(", ")
     });
-    format!("| `{}` | {required} | {optional} | {} |", row.name, row.advice).replace("  ", " ")
+    let tested = match row.name {
+        "pdns" => "real",
+        name if TESTED_WITH_MOCK.contains(&name) => "mock",
+        _ => "read",
+    };
+    format!("| `{}` | {tested} | {required} | {optional} | {} |", row.name, row.advice).replace("  ", " ")
 }
 
 #[test]

@@ -7,13 +7,14 @@ use tokio::task::AbortHandle;
 
 use crate::acme::Proof;
 use crate::config::authority::AcmeConfig;
-use crate::dns::{AcmeDnsAccount, DnsConfig, DnsError, DnsRecord, DnsWriter, challenge_name};
+use crate::dns::{AcmeDnsAccount, DnsConfig, DnsError, DnsRecord, DnsWriter, TxtSet, challenge_name};
 use crate::issuer::error::IssueError;
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::dns_wait::{propagation_time, turn_of};
 use crate::issuer::order::stored::{ActiveOrder, StoredOrder};
 use crate::issuer::store::FencedStore;
 use crate::schedule::dns_retry::AUTOMATIC_DELAY_MAX;
+use crate::schedule::txt_usage::TxtUsage;
 use crate::storage::{Item, Vault, record};
 
 /// Publishes and removes the TXT records of dns-01 challenges.
@@ -55,6 +56,8 @@ impl<V: Vault> Dns01Solver<V> {
         {
             return Err(IssueError::Suspended(self.suspend(name, stored, turn_of(&other)).await?));
         }
+
+        self.ledgers.txt_usage(|usage| usage.removed.forget(&record)).await?;
 
         // Stored first, so that the next issuer removes it after a crash.
         stored.records.retain(|known| *known != record);
@@ -128,6 +131,35 @@ impl<V: Vault> Dns01Solver<V> {
     /// Removes the records of an order that no longer needs them. A slow removal continues in the background.
     pub(crate) async fn clean_up(&self, config: &AcmeConfig, name: &str, records: &[DnsRecord]) {
         self.start_removal(config, name, records).await;
+
+        if config.challenges.dns().is_some_and(DnsConfig::can_check_removal) {
+            let now = self.store.now();
+            let remember = |usage: &mut TxtUsage| records.iter().for_each(|record| usage.removed.add(record, now));
+            // If the lock is lost, these values are only not checked.
+            self.ledgers.txt_usage(remember).await.ok();
+        }
+    }
+
+    /// Removes Roo's earlier values that the name servers still have in `set`, beside the current `record`.
+    pub(crate) async fn remove_left_over(
+        &self,
+        dns: &DnsConfig,
+        name: &str,
+        record: &DnsRecord,
+        set: &TxtSet,
+    ) -> Result<(), IssueError> {
+        let now = self.store.now();
+        let left_over =
+            self.ledgers.txt_usage(|usage| usage.removed.take_left_over(&record.name, set, now, dns.wait)).await?;
+        if !left_over.is_empty() && dns.can_check_removal() {
+            tracing::warn!(
+                record = record.name,
+                values = left_over.len(),
+                "earlier TXT values are still in the DNS; removing them again"
+            );
+            tokio::spawn(remove(dns.clone(), name.to_owned(), left_over));
+        }
+        Ok(())
     }
 
     /// Returns the task if it has not finished within [`REMOVAL_WAIT`].

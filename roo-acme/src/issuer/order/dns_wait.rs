@@ -114,6 +114,9 @@ impl<V: Vault> Dns01Solver<V> {
                 record.name
             )));
         }
+        if let Some(dns) = config.challenges.dns() {
+            self.remove_left_over(dns, name, record, &set).await?;
+        }
         let is_fresh = self.ledgers.txt_usage(|usage| usage.try_validate(name, record, set, self.store.now())).await?;
         Ok((!is_fresh).then(|| format!("the previous TXT record at {} to expire from the CA's cache", record.name)))
     }

@@ -10,6 +10,9 @@ use crate::input::text::{decode_lossy, decoded};
 
 /// Configures the provider called `name`, the value of `--acme-dns`.
 pub(super) fn read(name: &str, surroundings: &dyn Surroundings) -> Result<DnsWriter, String> {
+    if let Some(refusal) = DnsProvider::why_unsupported(name) {
+        return Err(refusal);
+    }
     if !DnsProvider::names().any(|known| known.eq_ignore_ascii_case(name)) {
         let (name, names) = (quote(name), DnsProvider::names().collect::<Vec<_>>().join(", "));
         return Err(format!(

@@ -3,12 +3,11 @@
 use anyhow::Context as _;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 
 use super::mock::Mock;
-use crate::support::cluster::{Node, tail};
+use crate::support::cluster::Node;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
@@ -21,17 +20,13 @@ fn providers() -> Vec<(&'static str, Vec<&'static str>)> {
     let rows = MANUAL.lines().skip_while(|line| !line.starts_with("| `--acme-dns` |")).skip(2);
     let quoted = |cell: &'static str| cell.split(", ").filter_map(|item| item.split('`').nth(1)).collect::<Vec<_>>();
     let cells = rows.take_while(|line| !line.is_empty()).map(|line| line.split('|').map(quoted).collect::<Vec<_>>());
-    cells.map(|cells| (cells[1][0], cells[2].clone())).collect()
+    cells.map(|cells| (cells[1][0], cells[3].clone())).collect()
 }
 
 /// Starts a node with valid variables of `provider`, and has it order certificates for `names`.
-async fn order(mock: &Mock, provider: &str, names: &[&str]) -> Result<Node> {
+pub(super) async fn order(mock: &Mock, provider: &str, names: &[&str]) -> Result<Node> {
     let (_, mut variables) = providers().into_iter().find(|(name, _)| *name == provider).context("no such provider")?;
-    variables.extend(match provider {
-        "cloudns" => Some("CLOUDNS_AUTH_ID"),
-        "joker" => Some("JOKER_API_KEY"),
-        _ => None,
-    });
+    variables.extend((provider == "cloudns").then_some("CLOUDNS_AUTH_ID"));
     let key_file = mock.context.path("mock-key.pem");
     let account = json!({
         "private_key": std::fs::read_to_string(&key_file)?, "private_key_id": CREDENTIAL, "id": CREDENTIAL,
@@ -66,41 +61,6 @@ async fn last_error(node: &Node, name: &str) -> Result<String> {
         certificate["last_error"].as_str().map(str::to_owned).with_context(|| certificate.to_string())
     })
     .await
-}
-
-#[tokio::test]
-async fn six_providers_validate_a_name_and_its_wildcard_and_keep_other_values() -> Result<()> {
-    let other = "_acme-challenge 60 TXT other";
-    // Cloudflare's zone is bücher.example. DuckDNS has only one value.
-    let cases = [
-        ("cloudflare", "xn--bcher-kva.example", other),
-        ("desec", "desec.example", other),
-        ("digitalocean", "digitalocean.example", other),
-        ("duckdns", "shop.duckdns.org", ""),
-        ("hetzner", "hetzner.example", other),
-        ("ovh", "ovh.example", other),
-    ];
-    let mock = Mock::start("serve", &cases.map(|(_, zone, records)| (zone, records))).await?;
-    let validate = async |(provider, zone, records): (&str, &str, &str)| {
-        let names = [zone, &format!("*.{zone}")];
-        let node = order(&mock, provider, &names).await?;
-        until("both certificates are issued, and their values removed", async || {
-            for name in names {
-                let certificate = node.api.get(&format!("/roo/v1/certs/{name}")).await?.json()?;
-                ensure!(certificate["state"] == "ready", "{certificate}");
-            }
-            let left = mock.knot.texts(&format!("_acme-challenge.{zone}"))?;
-            ensure!(left == Vec::from_iter(records.ends_with("other").then_some("other")), "{left:?}");
-            Ok(())
-        })
-        .await
-        .with_context(|| format!("{provider}: {}", tail(&mock.apis.output())))?;
-        let log = node.process.output();
-        let unwanted = log.lines().find(|line| line.contains("dns-01: ") || line.contains(CREDENTIAL));
-        ensure!(unwanted.is_none(), "{provider}: {unwanted:?}\n{}", tail(&mock.apis.output()));
-        Ok(())
-    };
-    try_join_all(cases.map(validate)).await.map(drop)
 }
 
 #[tokio::test]

@@ -44,11 +44,16 @@ impl Mock {
 
     /// A node that reaches every provider through the proxy.
     pub fn node(&self, provider: &str) -> Start {
+        self.node_with(provider, provider)
+    }
+
+    /// As [`Mock::node`], with any value of `--acme-dns`.
+    pub fn node_with(&self, name: &str, writer: &str) -> Start {
         let (ca_file, dns) = (self.pebble.ca_file.display().to_string(), self.knot.address.to_string());
-        let start = Start::new(&self.context, provider)
+        let start = Start::new(&self.context, name)
             .without_authority()
             .args(["--acme-directory", &self.pebble.directory(), "--acme-ca-file", &ca_file])
-            .args(["--acme-challenge", "dns-01", "--acme-probe=false", "--acme-dns", provider])
+            .args(["--acme-challenge", "dns-01", "--acme-probe=false", "--acme-dns", writer])
             .args(["--acme-resolver", &dns, "--acme-dns-servers", &dns, "--acme-dns-delay", "0"])
             .environment("ROO_LOG", "debug")
             .environment("SSL_CERT_FILE", self.context.path("mock-ca.pem"))

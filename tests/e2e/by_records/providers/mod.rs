@@ -2,6 +2,7 @@
 
 mod addresses;
 mod apis;
+mod lifecycle;
 mod mock;
 mod moto;
 mod route53;

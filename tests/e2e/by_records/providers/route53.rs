@@ -68,6 +68,7 @@ async fn route53_validates_a_name_and_its_wildcard_and_keeps_other_values() -> R
         .await
         .with_context(|| tail(&node.process.output()))?;
     }
+    ok(&node, &["cert", "renew", "*.shop.example"]).await?;
     until("only Roo's values are removed", async || {
         let left = moto.values(&shop, CHALLENGE, "TXT").await?;
         ensure!(left == ["another &amp; client"], "{left:?}");

@@ -54,14 +54,14 @@ async fn a_wrong_setting_stops_the_start_and_its_value_is_not_shown() -> Result<
     let with_space = format!("Bearer {CREDENTIAL}");
     let with_user = format!("http://roo:{CREDENTIAL}@127.0.0.1:1");
     let cases: [(&str, &str, &str, &str); 13] = [
-        ("cloudfare", "CF_DNS_API_TOKEN", CREDENTIAL, "cloudflare, cloudns, constellix"),
+        ("cloudfare", "CF_DNS_API_TOKEN", CREDENTIAL, "cloudflare, cloudns, cpanel"),
         ("cloudflare", "CF_API_KEY", CREDENTIAL, "(CF_API_KEY) is not supported"),
         ("hetzner", "HETZNER_API_KEY", CREDENTIAL, "HETZNER_API_KEY is not supported"),
         ("desec", "DESEC_TOKEN", &with_space, "DESEC_TOKEN contains a space"),
         ("desec", "DESEC_TOKEN", "${MY_TOKEN}", "DESEC_TOKEN: variables are not expanded"),
         ("desec", "DESEC_TOKEN_FILE", CREDENTIAL, "DESEC_TOKEN_FILE: cannot read the file: there is no such file"),
         ("desec", "DESEC_TOKEN_FILE", &empty, "is empty: write the value of DESEC_TOKEN"),
-        ("joker", "JOKER_USERNAME", "shop", "joker needs JOKER_API_KEY or JOKER_PASSWORD"),
+        ("cloudns", "CLOUDNS_AUTH_PASSWORD", CREDENTIAL, "cloudns needs CLOUDNS_AUTH_ID or CLOUDNS_SUB_AUTH_ID"),
         (
             "gcloud",
             "GCE_SERVICE_ACCOUNT",

@@ -15,10 +15,11 @@ pub(super) async fn check(monitor: &Monitor, skip: &[Check]) -> Vec<Finding> {
     }
     let mut findings = incomplete_chains(monitor).await;
 
+    let Authority::Acme(cas) = monitor.certificates.authority() else { return findings };
+    findings.extend(left_over_txt(monitor, cas.first()).await);
+
     // With several CAs, a CA that works hides the failure of any other CA, including the first.
-    if let Authority::Acme(cas) = monitor.certificates.authority()
-        && cas.iter().len() > 1
-    {
+    if cas.iter().len() > 1 {
         let checks: Vec<_> = cas.iter().map(|config| unusable_ca(monitor, config)).collect();
         findings.extend(join_all(checks).await.into_iter().flatten());
     }
@@ -33,6 +34,23 @@ async fn unusable_ca(monitor: &Monitor, config: &AcmeConfig) -> Option<Finding> 
     let message = format!("the CA {directory} cannot issue certificates: {}", problem.message);
     let fix = certificate_fix::of_setting(problem.kind).unwrap_or("check the settings for this CA");
     Some(Finding::new(Check::Certificate, Severity::Warning, message, fix).about(directory).acceptable(Some("ca")))
+}
+
+/// One finding for each name that still has TXT values of finished orders.
+async fn left_over_txt(monitor: &Monitor, config: &AcmeConfig) -> Vec<Finding> {
+    let ledger = monitor.certificates.ledger(&config.directory);
+    let mut by_name = std::collections::BTreeMap::<String, Vec<String>>::new();
+    for (name, value) in roo_acme::left_over_txt(config, &ledger, jiff::Timestamp::now()).await {
+        by_name.entry(name).or_default().push(value);
+    }
+
+    let finding = |(name, values): (String, Vec<String>)| {
+        let message = format!("{name} still has TXT values that Roo has asked to remove: {}", values.join(", "));
+        let fix = "delete them at your DNS provider, since a CA refuses a name with too many values; \
+                   check that the credentials or the hook can delete records";
+        Finding::new(Check::Certificate, Severity::Warning, message, fix).about(&name).acceptable(Some("txt"))
+    };
+    by_name.into_iter().map(finding).collect()
 }
 
 async fn incomplete_chains(monitor: &Monitor) -> Vec<Finding> {
