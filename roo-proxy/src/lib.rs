@@ -63,6 +63,7 @@ mod upstream;
 mod worker;
 
 pub use codec::proxy_protocol::ProxyProtocol;
+pub use codec::shell_word::ShellWord;
 pub use config::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config, Limits, Timeouts};
 pub use control::exception_findings::ExceptionFindings;
 pub use control::explain::{Explanation, Forwarding, InstanceState, InstanceView, Rule};

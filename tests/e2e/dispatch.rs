@@ -86,6 +86,43 @@ async fn a_client_agent_reaches_the_service_of_a_server_agent() -> Result<()> {
 }
 
 #[tokio::test]
+async fn all_nodes_wait_for_the_services_of_a_stopped_agent_and_for_no_removed_one() -> Result<()> {
+    let context = Context::new();
+    let shop = Upstream::saying("shop").await?;
+    let cluster = crate::support::cluster::Cluster::start(&context, 2, &[]).await?;
+    let [own, other] = &cluster.nodes[..] else { anyhow::bail!("two nodes") };
+    other.route("shop.localhost:http", r#"{"to":"http://shop.service.roo","replacement_timeout":"10m"}"#).await?;
+    let visit = |address| {
+        crate::support::api::send(address, crate::support::api::request(Method::GET, "shop.localhost", "/", ""))
+    };
+    let wait_until_served = async || {
+        until("the service is served", async || {
+            ensure!(visit(other.http).await?.status == 200);
+            Ok(())
+        })
+        .await
+    };
+
+    ok(own, &["service", "add", "shop", &shop.address.to_string(), "--id", "one"]).await?;
+    wait_until_served().await?;
+    ok(own, &["service", "rm", "shop", "one"]).await?;
+    other.knows("shop", &[]).await?;
+    ensure!(visit(other.http).await?.status == 503);
+
+    let labels = format!("service:shop:{}", shop.address.port());
+    let (mut stopped, _) = agent(&context, "stopped", own.api.address, &["--labels", &labels]).await?;
+    wait_until_served().await?;
+    stopped.signal("TERM").await?;
+    stopped.wait().await?;
+    other.knows("shop", &[]).await?;
+
+    let waiting = tokio::spawn(visit(other.http));
+    let _restarted = agent(&context, "restarted", own.api.address, &["--labels", &labels]).await?;
+    ensure!(waiting.await??.status == 200);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_node_applies_latency_limits_and_dispatches_through_an_upgrade() -> Result<()> {
     let (context, fast) = (Context::new(), Upstream::saying("fast").await?);
     let slow = Upstream::serve(|_| async {

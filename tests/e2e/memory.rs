@@ -1,5 +1,7 @@
 //! Anonymous memory of an idle node. Unlike the resident set, it is about the same in debug and release builds.
 
+mod quiet_streams;
+
 use anyhow::Context as _;
 
 use crate::support::cluster::{Node, Start};
@@ -16,17 +18,17 @@ fn start(context: &Context) -> Start {
     Start::new(context, "node").environment("TOKIO_WORKER_THREADS", "2")
 }
 
-fn anonymous_mib(node: &Node) -> Result<u64> {
+fn anonymous_kib(node: &Node) -> Result<u64> {
     let pid = node.process.id().context("the node has exited")?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
-    Ok(line.trim_end_matches("kB").trim().parse::<u64>()? / 1024)
+    Ok(line.trim_end_matches("kB").trim().parse()?)
 }
 
 /// The allocator returns freed memory within seconds.
 async fn wait_for_at_most(node: &Node, mib_max: u64) -> Result<()> {
     until("the node's memory is within the bound", async || {
-        let mib = anonymous_mib(node)?;
+        let mib = anonymous_kib(node)? / 1024;
         ensure!(mib <= mib_max, "{mib} MiB of anonymous memory, expected at most {mib_max}");
         Ok(())
     })

@@ -133,8 +133,7 @@ async fn who_is_not_kept_alive_disappears_on_all_nodes() -> Result<()> {
     let context = Context::new();
     let mut cluster = Cluster::start(&context, 3, &NO_DNS).await?;
     let upstream = Upstream::saying("here").await?;
-    routed(&cluster.nodes, "shop.localhost", r#"{"to":"http://shop.service.roo","replacement_timeout":"200ms"}"#)
-        .await?;
+    routed(&cluster.nodes, "shop.localhost", r#"{"to":"http://shop.service.roo","replacement_timeout":"10m"}"#).await?;
     let short = json!({ "address": upstream.address, "ttl": "2s" });
     cluster.nodes[0].register("shop/short", short.clone()).await?;
     cluster.nodes[0].register("shop/long", json!({ "address": upstream.address, "ttl": 3600 })).await?;

@@ -22,7 +22,12 @@ fn the_fallback_of_a_failover_becomes_the_standby_if_its_options_fit() {
     let standby = json!(["http://b:1", "http://c:1"]);
     for (fallback, standby, warning) in [
         (json!({ "loadBalancer": { "servers": servers, "healthCheck": check } }), &standby, None),
-        (json!({ "loadBalancer": { "servers": servers } }), &standby, Some("gets the health check of the main")),
+        (json!({ "loadBalancer": { "servers": servers } }), &standby, None),
+        (
+            json!({ "loadBalancer": { "servers": servers, "healthCheck": { "path": "/other" } } }),
+            &standby,
+            Some("gets the health check of the main"),
+        ),
         (json!({ "loadBalancer": { "servers": servers, "sticky": { "cookie": {} } } }), &Value::Null, Some("left out")),
         (json!({ "weighted": { "services": [{ "name": "main" }] } }), &Value::Null, Some("left out")),
     ] {
@@ -32,6 +37,8 @@ fn the_fallback_of_a_failover_becomes_the_standby_if_its_options_fit() {
             "spare": fallback,
         }));
         assert_eq!((&route["to"], &route["standby"]), (&json!(["http://a:1"]), standby), "{fallback}: {route}");
+        let is_unchecked = !standby.is_null() && fallback["loadBalancer"].get("healthCheck").is_none();
+        assert_eq!(route["health"].get("skip_standby").is_some(), is_unchecked, "{route}");
         assert_eq!(problems.len(), usize::from(warning.is_some()), "{problems:?}");
         assert!(problems.concat().contains(warning.unwrap_or_default()), "{problems:?}");
     }

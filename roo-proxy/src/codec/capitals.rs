@@ -3,6 +3,8 @@
 //!
 //! In HTTP/1, Roo therefore uses the conventional form for its own headers, and for those of HTTP/2 and HTTP/3 clients.
 
+use std::sync::Arc;
+
 use bytes::BytesMut;
 
 use super::write_field;
@@ -25,8 +27,47 @@ pub(crate) fn write_capitalized(out: &mut BytesMut, name: &[u8], value: &[u8]) {
 
 /// As [`write_capitalized`], but faster for the names that most responses have.
 pub(crate) fn write_capitalized_response_header(out: &mut BytesMut, name: &[u8], value: &[u8]) {
-    // With the separator, so that the line takes one copy less, which pays for the lookup.
-    let start = match name {
+    let Some(start) = frequent_in_responses(name) else { return write_capitalized(out, name, value) };
+    out.extend_from_slice(start.as_bytes());
+    out.extend_from_slice(value);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// The names of an upstream's response that [`write_capitalized`] would spell differently. For example, S3 clients take
+/// the key `sha256` from `x-amz-meta-sha256`, so a cached response must not make that `X-Amz-Meta-Sha256`.
+#[derive(Clone)]
+pub(crate) struct Spellings(Arc<[Box<[u8]>]>);
+
+impl Spellings {
+    /// `None` if there is no such name. The names that most responses have always get their usual capitals.
+    pub(crate) fn of<'a>(names: impl Iterator<Item = &'a [u8]>) -> Option<Spellings> {
+        let mut unusual = Vec::new();
+        let mut line = BytesMut::new();
+        for name in names {
+            let lower_case = name.to_ascii_lowercase();
+            line.clear();
+            write_capitalized(&mut line, &lower_case, b"");
+            if !line.starts_with(name) && frequent_in_responses(&lower_case).is_none() {
+                unusual.push(Box::from(name));
+            }
+        }
+        (!unusual.is_empty()).then(|| Spellings(unusual.into()))
+    }
+
+    pub(crate) fn get(&self, name: &[u8]) -> Option<&[u8]> {
+        self.0.iter().map(AsRef::as_ref).find(|spelled: &&[u8]| spelled.eq_ignore_ascii_case(name))
+    }
+
+    /// The memory that the names take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(|name| name.len() + size_of::<Box<[u8]>>()).sum()
+    }
+}
+
+/// With the separator, so that the line takes one copy less, which pays for the lookup.
+#[inline(always)]
+fn frequent_in_responses(name: &[u8]) -> Option<&'static str> {
+    Some(match name {
         b"accept-ranges" => "Accept-Ranges: ",
         b"age" => "Age: ",
         b"alt-svc" => "Alt-Svc: ",
@@ -42,11 +83,8 @@ pub(crate) fn write_capitalized_response_header(out: &mut BytesMut, name: &[u8],
         b"strict-transport-security" => "Strict-Transport-Security: ",
         b"vary" => "Vary: ",
         b"x-content-type-options" => "X-Content-Type-Options: ",
-        _ => return write_capitalized(out, name, value),
-    };
-    out.extend_from_slice(start.as_bytes());
-    out.extend_from_slice(value);
-    out.extend_from_slice(b"\r\n");
+        _ => return None,
+    })
 }
 
 /// Names that most requests have. A lookup costs less than capitalizing them.

@@ -5,6 +5,7 @@
 //! differently is refused. Only responses may deviate from the syntax, where they have one meaning: see `repair`.
 //!
 //! `proxy_protocol` is the header that may precede HTTP on a connection. `fastcgi` replaces HTTP towards PHP.
+//! `shell_word` quotes the arguments of printed commands.
 
 mod capitals;
 mod decoder;
@@ -21,10 +22,11 @@ mod repair;
 mod request;
 mod response;
 mod scan;
+pub(crate) mod shell_word;
 mod trailers;
 pub(crate) mod websocket;
 
-pub(crate) use capitals::{write_capitalized, write_capitalized_response_header};
+pub(crate) use capitals::{Spellings, write_capitalized, write_capitalized_response_header};
 pub(crate) use decoder::{Decoder, Step};
 pub(crate) use encoder::Encoder;
 pub(crate) use field::{Claim, Field, Kind, normalized};

@@ -80,13 +80,18 @@ impl Control {
     }
 
     /// Swaps the services; the next request sees them. An endpoint that is gone gets nothing new from here on.
-    pub fn set_services(&self, mut services: ServiceTable) {
-        services.note_emptied(&self.0.services.load(), tokio::time::Instant::now());
+    pub fn set_services(&self, services: ServiceTable) {
         self.0.services.store(Arc::new(self.with_last_versions(services)));
         self.versions_changed();
         self.0.dispatch.retain(|service| self.0.has_service(service));
         self.0.scaled.changed.send_replace(());
         self.0.probes.send(ProbeRequest::Services);
+    }
+
+    /// Notes that the agent of these services is stopping. If one of them then has no instance, its requests wait for up to
+    /// `replacement_timeout` from now, because the agent may be restarting.
+    pub fn await_services(&self, services: &[String]) {
+        self.0.awaited_services.add(services);
     }
 
     /// Swaps the certificates and wakes the handshakes that wait for one.

@@ -28,7 +28,7 @@ pub(crate) mod wake;
 pub(crate) use edits::{BodyRules, RequestEdits};
 pub(crate) use request::{Outgoing, upgrade_wanted};
 pub(crate) use response::{
-    Incoming, client_framing, each_header, header_map, write_connection, write_interim, write_status,
+    Incoming, client_framing, each_header, header_map, passing, write_connection, write_interim, write_status,
 };
 pub(crate) use send::{FinalHead, PendingResponse, Routed, SendError, attended, send};
 pub(crate) use tunnel::{tunnel, tunnel_stream};

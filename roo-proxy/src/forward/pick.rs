@@ -217,14 +217,16 @@ pub(super) fn hold_timeout(worker: &Worker, entry: &Entry) -> Duration {
     entry.route.replacement_timeout.unwrap_or(default)
 }
 
-/// Whether a service of the route has just lost its last instance, as it does while its agent restarts.
+/// Whether a service of the route has no instance because its agent has just stopped, and may be restarting.
 pub(super) fn awaits_registration(worker: &Worker, entry: &Entry) -> bool {
     let services = worker.shared.services.load();
     let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
     let is_awaited = |host: &DestinationHost| match host {
         // A scaled service loses its last instance on purpose, and the request that wakes it has its own timeout.
         DestinationHost::Service(name) => {
-            services.was_emptied_within(name, timeout) && !worker.shared.scaled.contains(name)
+            services.endpoints(name).is_empty()
+                && worker.shared.awaited_services.contains(name, timeout)
+                && !worker.shared.scaled.contains(name)
         }
         _ => false,
     };
@@ -267,7 +269,7 @@ const FAILED_HEALTH_CHECK: Failure = Failure::Unavailable(&Refusal {
 /// The error for [`PickError::NoInstance`].
 pub(crate) fn no_instance(entry: &Entry) -> Failure {
     let group = entry.upstreams.group();
-    match (group.as_deref(), &entry.route.settings().health) {
+    match (group.as_deref(), entry.health_check()) {
         (Some(group), Some(check)) if group.members.iter().any(Member::is_unhealthy) => Failure::NoHealthyUpstream {
             retry_after: u32::try_from(check.interval.as_secs()).unwrap_or(u32::MAX).max(1),
             cause: Some(&FAILED_HEALTH_CHECK),

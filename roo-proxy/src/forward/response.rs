@@ -131,7 +131,7 @@ pub(crate) fn each_header(
 }
 
 /// The fields that are for the client: not for this hop, not named by `Connection`, not about framing.
-fn passing<'a>(response: &'a Response<'a>) -> impl Iterator<Item = &'a Field<'a>> {
+pub(crate) fn passing<'a>(response: &'a Response<'a>) -> impl Iterator<Item = &'a Field<'a>> {
     let fields = &response.fields;
     fields.iter().filter(|field| match field.kind {
         Kind::Connection

@@ -13,7 +13,7 @@ use tokio::time::{Sleep, sleep};
 use super::buffer::BUFFER_FULL;
 use crate::codec::Response;
 use crate::message::failure::Failure;
-use crate::net::budget::{Memory, Stall};
+use crate::net::budget::{Charge, Memory, Stall};
 use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
 use crate::net::socket_buffers::{ReceiveBuffer, SendBuffer};
 use crate::net::spool::PIECE_BYTES;
@@ -113,6 +113,8 @@ struct Waiting {
     stall: Stall,
     source: ReceiveBuffer,
     sink: SendBuffer,
+    /// For [`Upload::kept`], from the end of the upload until the response head.
+    kept_charge: Option<Charge>,
     continue_timer: Option<Pin<Box<Sleep>>>,
     has_sent_continue: bool,
 }
@@ -251,8 +253,28 @@ impl Upload {
                 waiting.end(client);
             }
             self.done = !self.more;
+            if self.done && self.body_bytes > BUFFER_BYTES {
+                self.charge_kept();
+            }
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// The application may take minutes to answer, and the copy for another try stays that long.
+    #[cold]
+    fn charge_kept(&mut self) {
+        if let Some(kept) = &self.kept {
+            self.waiting.get_or_insert_default().kept_charge = Some(Charge::new(kept.capacity()));
+        }
+    }
+
+    /// Frees the copy for another try. Once the response has begun, there is none.
+    #[inline(always)]
+    pub(crate) fn forget_kept(&mut self) {
+        self.kept = None;
+        if let Some(waiting) = &mut self.waiting {
+            waiting.kept_charge = None;
+        }
     }
 
     /// Charges the buffers of an upload that waits to the memory budget.

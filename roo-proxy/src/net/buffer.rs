@@ -1,6 +1,6 @@
 //! Buffers of one worker, lent to connections while bytes move and given back while they wait.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::task::{Context, Poll};
 use std::{io, pin::Pin};
 
@@ -13,11 +13,12 @@ use super::machine::WorkerLimits;
 use super::stream::Wire;
 
 /// Empty buffers for whoever reads next. Never leaves its worker's thread.
-#[derive(Debug)]
 pub(crate) struct Buffers {
     kept: RefCell<Vec<BytesMut>>,
     /// Further buffers are freed.
     kept_max: usize,
+    /// For large reads. A fast download returns its buffer thousands of times a second, so one is kept.
+    large: Cell<BytesMut>,
 }
 
 /// Bytes of one buffer: a head and a small body, or a full record of TLS.
@@ -25,7 +26,7 @@ pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
 impl Default for Buffers {
     fn default() -> Buffers {
-        Buffers { kept: RefCell::default(), kept_max: WorkerLimits::current().socket_buffers }
+        Buffers { kept: RefCell::default(), kept_max: WorkerLimits::current().socket_buffers, large: Cell::default() }
     }
 }
 
@@ -46,11 +47,14 @@ impl Buffers {
     pub(crate) fn give(&self, mut buffer: BytesMut) {
         buffer.clear();
         // What was cut off at its front comes back by this, unless somebody else still holds a part of it.
-        if (buffer.capacity() < BUFFER_BYTES && !buffer.try_reclaim(BUFFER_BYTES))
-            || buffer.capacity() > 2 * BUFFER_BYTES
-        {
+        if buffer.capacity() < BUFFER_BYTES && !buffer.try_reclaim(BUFFER_BYTES) {
             return;
         }
+        // The next request would hold a grown buffer for its head, for as long as its response lasts.
+        if buffer.capacity() > BUFFER_BYTES {
+            return;
+        }
+
         let mut kept = self.kept.borrow_mut();
         if kept.len() < self.kept_max {
             kept.push(buffer);
@@ -84,6 +88,32 @@ impl Buffers {
             self.give(std::mem::take(buffer));
         }
         read
+    }
+
+    /// Reads up to about `room` bytes into an empty buffer. If nothing has arrived, the caller is left without a buffer:
+    /// an event stream that began with a large snapshot may now be silent for hours.
+    pub(crate) fn poll_read_large<S: AsyncRead + Unpin>(
+        &self,
+        context: &mut Context<'_>,
+        stream: &mut S,
+        buffer: &mut BytesMut,
+        room: usize,
+    ) -> Poll<io::Result<usize>> {
+        if !buffer.try_reclaim(room) {
+            self.give(std::mem::replace(buffer, self.take_large(room)));
+        }
+
+        let read = poll_read_buf(Pin::new(stream), context, buffer);
+        if buffer.is_empty() {
+            self.large.set(std::mem::take(buffer));
+        }
+        read
+    }
+
+    /// The kept buffer is not used if it is much larger than `room`, because a slow client would then hold all of it.
+    fn take_large(&self, room: usize) -> BytesMut {
+        let kept = self.large.take();
+        if (room..=2 * room).contains(&kept.capacity()) { kept } else { BytesMut::with_capacity(room) }
     }
 }
 

@@ -118,7 +118,11 @@ impl TransformedBody {
                 Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(Truncated(None))),
                 Poll::Ready(Ok(_)) => {}
                 Poll::Pending if std::mem::take(&mut self.needs_flush) => self.transform.flush(&mut self.output)?,
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => {
+                    // It is empty, but as large as the compressor's largest output.
+                    self.output = BytesMut::new();
+                    return Poll::Pending;
+                }
             },
         }
         Poll::Ready(Ok(()))

@@ -18,10 +18,10 @@ use crate::message::request_id::RequestId;
 use crate::net::client_address::ClientAddress;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
-use crate::router::client_counts::ClientPermit;
 use crate::router::target::Target;
 use crate::worker::client::Client;
 use crate::worker::login::Login;
+use crate::worker::request_permit::RequestPermit;
 
 /// One request on a route with policies. Lives until the response, or the tunnel, has ended.
 pub(super) struct RequestContext<'a> {
@@ -41,7 +41,7 @@ pub(super) struct RequestContext<'a> {
     pub(super) edits: RequestEdits,
     pub(super) state: Vec<Rc<dyn Any>>,
     /// Not in `state`, because the cache's fetch keeps that after the client has left.
-    pub(super) client_permit: Option<ClientPermit>,
+    pub(super) client_permit: Option<Rc<RequestPermit>>,
     /// Set by `accel_redirect`.
     pub(super) accel_directories: Option<Arc<super::policies::Directories>>,
     /// Set by a policy at the end of a wait: the request leaves this route and starts again with this result of routing.

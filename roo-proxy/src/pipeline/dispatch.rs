@@ -87,14 +87,14 @@ fn open_port(client: &Client, request: &Request<'_>, transport: Transport, name:
     Ok(RouteAction::Respond(response))
 }
 
-/// The name in lower case, if such a service exists, or has just lost its last instance, so that requests wait for it.
+/// The name in lower case, if such a service exists, or its agent has just stopped, so that requests wait for it.
 fn known<'a>(client: &Client, name: &'a str) -> Result<Cow<'a, str>, Failure> {
     let has_capitals = name.bytes().any(|byte| byte.is_ascii_uppercase());
     let name = if has_capitals { Cow::Owned(name.to_ascii_lowercase()) } else { Cow::Borrowed(name) };
     let shared = &client.worker.shared;
     let unknown =
         || Failure::Policy(if shared.services.load().is_loading { &SERVICES_LOADING } else { &UNKNOWN_SERVICE });
-    let is_awaited = || shared.services.load().was_emptied_within(&name, shared.config.timeouts.replacement);
+    let is_awaited = || shared.awaited_services.contains(&name, shared.config.timeouts.replacement);
     let is_known = shared.has_service(&name) || is_awaited();
     is_known.then_some(name).ok_or_else(unknown)
 }

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::destination::DestinationHost;
 use super::stream::Transport;
 use super::versions::Versions;
@@ -24,8 +22,6 @@ pub struct ServiceTable {
     latency_limits: HashMap<String, LatencyLimits>,
     /// By service and transport.
     stream_ports: HashMap<String, Vec<(Transport, u16)>>,
-    /// When each service last lost its only instance. The entry stays when an instance registers again.
-    emptied_at: HashMap<Arc<str>, Instant>,
     pub(crate) versions: Versions,
     pub(crate) is_loading: bool,
     /// Tells one table from another; never reused.
@@ -33,9 +29,6 @@ pub struct ServiceTable {
 }
 
 type ByName = HashMap<Arc<str>, Vec<Endpoint>>;
-
-/// How long the table remembers that a service has lost its last instance. It exceeds any useful `replacement_timeout`.
-const EMPTIED_KEPT_FOR: Duration = Duration::from_secs(3600);
 
 /// Limits on the time from a request to the headers of its response. A service with one prefers its fastest instances.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,7 +91,6 @@ impl ServiceTable {
             own_tasks: HashMap::new(),
             latency_limits: HashMap::new(),
             stream_ports: HashMap::new(),
-            emptied_at: HashMap::new(),
             versions: Versions::default(),
             is_loading: false,
             generation: GENERATION.fetch_add(1, Ordering::Relaxed),
@@ -148,27 +140,6 @@ impl ServiceTable {
             self.stream_ports.entry(service).or_default().push((transport, port));
         }
         self
-    }
-
-    /// Notes the services that had an instance in `previous`, and have none now. Their agent may be restarting.
-    ///
-    /// Two kinds of services are left out, because their end is no surprise: those whose instances were all drained, and
-    /// Docker's, for which an awaited endpoint says whether a replacement is coming.
-    pub(crate) fn note_emptied(&mut self, previous: &ServiceTable, now: Instant) {
-        self.emptied_at = previous.emptied_at.clone();
-        self.emptied_at.retain(|_, since| now.duration_since(*since) < EMPTIED_KEPT_FOR);
-
-        for (service, endpoints) in &previous.endpoints {
-            let was_serving = endpoints.iter().any(|endpoint| !endpoint.stopping && !endpoint.is_awaited());
-            if was_serving && self.endpoints(service).is_empty() && !previous.tasks.contains_key(service) {
-                self.emptied_at.insert(service.clone(), now);
-            }
-        }
-    }
-
-    /// Whether the service has lost its last instance less than `duration` ago.
-    pub(crate) fn was_emptied_within(&self, service: &str, duration: Duration) -> bool {
-        self.emptied_at.get(service).is_some_and(|since| since.elapsed() < duration)
     }
 
     /// The port of a service for the transport of a destination's URL, if it has one of its own.

@@ -97,6 +97,11 @@ impl Entry {
         self.upstreams.list.first().is_some_and(|upstream| upstream.is_standby())
     }
 
+    /// The health check of this entry's instances. A standby may be exempt from that of its route.
+    pub(crate) fn health_check(&self) -> Option<&crate::route::policy::Health> {
+        self.route.settings().health.as_ref().filter(|_| self.upstreams.is_checked)
+    }
+
     /// The entry that has this destination of the route: this entry, or its standby.
     pub(crate) fn owner_of(&self, upstream: &Upstream) -> &Entry {
         self.standby.as_deref().filter(|_| upstream.is_standby()).unwrap_or(self)

@@ -209,7 +209,7 @@ impl Connection {
         if self.input.is_empty() {
             return match room {
                 0..=crate::net::buffer::BUFFER_BYTES => buffers.poll_read(context, &mut self.stream, &mut self.input),
-                _ => poll_more(context, &mut self.stream, &mut self.input, room),
+                _ => buffers.poll_read_large(context, &mut self.stream, &mut self.input, room),
             };
         }
         poll_more(context, &mut self.stream, &mut self.input, room)
@@ -230,9 +230,15 @@ impl Connection {
             }
             self.spool = None;
         }
-        match ready!(self.poll_read(buffers, context, room)) {
-            Err(error) if self.stream.is_close_without_alert(&error) => Poll::Ready(Ok(0)),
-            read => Poll::Ready(read),
+
+        match self.poll_read(buffers, context, room) {
+            Poll::Ready(Err(error)) if self.stream.is_close_without_alert(&error) => Poll::Ready(Ok(0)),
+            // The upstream has paused within the size line of a chunk. These few bytes must not hold a large buffer.
+            Poll::Pending if !self.input.is_empty() => {
+                self.input = BytesMut::from(&self.input[..]);
+                Poll::Pending
+            }
+            read => read,
         }
     }
 

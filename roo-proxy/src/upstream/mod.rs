@@ -69,7 +69,7 @@ pub(crate) struct Upstreams {
     pub(crate) balance: Balance,
     pub(crate) ejection: Ejection,
     /// Whether the route has active health checks.
-    is_checked: bool,
+    pub(crate) is_checked: bool,
     slow_start: Option<Duration>,
     /// Counts requests; where the rotation stands. Shared by all workers.
     turn: AtomicUsize,
@@ -163,7 +163,9 @@ impl Upstreams {
         let standby = Some(route.standby()).filter(|standby| !standby.is_empty())?;
         // While both sides are down, requests wait as they do for a restart of `to`.
         let options = Options { waits_for_restart: false, ..Options::of(route) };
-        Some(Upstreams::of(route, standby, route.to.len(), origin).with_options(options))
+        let mut upstreams = Upstreams::of(route, standby, route.to.len(), origin).with_options(options);
+        upstreams.is_checked &= !route.get(crate::fields::keys::HEALTH_SKIP_STANDBY);
+        Some(upstreams)
     }
 
     /// `first` is the [`Upstream::route_place`] of the first destination.

@@ -28,6 +28,7 @@ pub(crate) struct Client {
     pub(crate) activity: Rc<Activity>,
     /// Requests that have come in.
     pub(crate) asked: Cell<u64>,
+    pub(crate) permit: super::request_permit::LatestPermit,
     /// Each response that is read ahead holds a clone.
     pub(crate) read_aheads: std::cell::OnceCell<Rc<()>>,
     /// Whether it comes from a watched relay.
@@ -43,9 +44,9 @@ impl Client {
         activity: Rc<Activity>,
         tls: Option<ClientTls>,
     ) -> Rc<Client> {
-        let (recent, asked, read_aheads) = Default::default();
+        let (recent, asked, permit, read_aheads) = Default::default();
         let is_from_relay = !peer.trusted && worker.shared.admission.relays.is_watched(peer.ends.source.ip());
-        Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, is_from_relay, open })
+        Rc::new(Client { worker, peer, recent, tls, activity, asked, permit, read_aheads, is_from_relay, open })
     }
 
     /// Whether it is connected to the dispatch listener.

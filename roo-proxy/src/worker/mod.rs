@@ -1,6 +1,7 @@
 //! A worker: one thread, one event loop, its own sockets and pool.
 
 pub(crate) mod admission;
+pub(crate) mod awaited_services;
 pub(crate) mod cache;
 pub(crate) mod client;
 pub(crate) mod domains;
@@ -12,6 +13,7 @@ mod own_listeners;
 pub(crate) mod probes;
 pub(crate) mod rate;
 pub(crate) mod renewals;
+pub(crate) mod request_permit;
 pub(crate) mod request_record;
 pub(crate) mod sessions;
 pub(crate) mod shared;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use roo_proxy::{Config, RouteTable};
+use roo_proxy::{Config, RouteTable, Timeouts};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::bench::{Bench, eventually, until};
-use crate::client::{field, raw, request2, status};
+use crate::client::{field, full, get, raw, request1, request2, status, text};
 use crate::upstream::{Upstream, read_head};
 
 const ANN: &str = "192.0.2.1";
@@ -25,6 +25,10 @@ struct Site {
 impl Site {
     /// The application never answers `/hold`, keeps `/half` and `/socket` open after their heads, and closes at `/reset`.
     async fn start(settings: Value) -> Site {
+        Site::start_with(settings, Timeouts::default()).await
+    }
+
+    async fn start_with(settings: Value, timeouts: Timeouts) -> Site {
         let held = Arc::new(AtomicUsize::new(0));
         let counted = held.clone();
         let upstream = Upstream::listen(move |mut socket| {
@@ -48,7 +52,7 @@ impl Site {
         });
 
         let trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
-        let bench = Bench::with_workers(Config { trusted_proxies, ..Config::default() }, 3);
+        let bench = Bench::with_workers(Config { trusted_proxies, timeouts, ..Config::default() }, 3);
         let site = Site { bench, upstream: upstream.await, held };
         site.route(settings);
         site
@@ -149,4 +153,74 @@ async fn each_http2_stream_counts_until_it_is_reset() {
     drop(held);
     let is_admitted = async || sender.send_request(request2("GET", "shop.test", "/")).await.unwrap().status() == 200;
     eventually("the stream no longer counts", is_admitted).await;
+}
+
+#[tokio::test]
+async fn a_client_that_has_its_whole_response_is_not_refused_by_another_worker() {
+    for bytes in [0, 100_000] {
+        let application =
+            Upstream::serve(move |_| std::future::ready(http::Response::new(full(vec![b'a'; bytes])))).await;
+        let bench = Bench::with_workers(Config::default(), 3);
+        bench.routes(&[(
+            "shop.test:http",
+            json!({ "to": application.url(), "max_in_flight_per_client": 1 }).to_string(),
+        )]);
+
+        let mut connections = Vec::new();
+        for _ in 0..6 {
+            connections.push(bench.http1().await);
+        }
+        for number in 0..600 {
+            let connection = &mut connections[number % 6];
+            connection.ready().await.unwrap();
+            let response = connection.send_request(request1("GET", "shop.test", "/")).await.unwrap();
+            assert_eq!(response.status(), 200, "request {number}");
+            assert_eq!(text(response).await.len(), bytes);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_closes_its_connection_stops_counting_before_its_request_ends() {
+    let timeouts = Timeouts { half_closed: std::time::Duration::from_secs(600), ..Timeouts::default() };
+    for path in ["/hold", "/half"] {
+        let site = Site::start_with(json!({ "max_in_flight_per_client": 1 }), timeouts.clone()).await;
+        let mut held = site.hold(ANN, path).await;
+        assert_eq!(status(&site.get(ANN, "/").await), 429, "{path}");
+
+        held.shutdown().await.unwrap();
+        site.wait_until_admitted(ANN, path).await;
+    }
+}
+
+#[tokio::test]
+async fn a_half_closed_client_counts_again_once_it_downloads() {
+    let begin = Arc::new(tokio::sync::Notify::new());
+    let begun = begin.clone();
+    let application = Upstream::listen(move |mut socket| {
+        let begun = begun.clone();
+        async move {
+            if !read_head(&mut socket).await.starts_with("GET /download") {
+                return drop(socket.write_all(b"HTTP/1.1 204 OK\r\nConnection: close\r\n\r\n").await);
+            }
+            begun.notified().await;
+            let _ = socket.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n").await;
+            let _ = tokio::io::copy(&mut tokio::io::repeat(b'a').take(1_000_000_000), &mut socket).await;
+        }
+    })
+    .await;
+    let timeouts = Timeouts { half_closed: std::time::Duration::from_secs(600), ..Timeouts::default() };
+    let bench = Bench::with_workers(Config { timeouts, ..Config::default() }, 1);
+    let route = json!({ "to": application.url(), "max_in_flight_per_client": 1, "buffer": { "response": false } });
+    bench.routes(&[("shop.test:http", route.to_string())]);
+
+    let mut download = TcpStream::connect(bench.http).await.unwrap();
+    download.write_all(b"GET /download HTTP/1.1\r\nHost: shop.test\r\n\r\n").await.unwrap();
+    until("the application has the request", || application.connections() == 1).await;
+    download.shutdown().await.unwrap();
+    eventually("the request does not count", async || status(&get(bench.http, "shop.test").await) == 204).await;
+
+    begin.notify_one();
+    download.read_exact(&mut [0; 1000]).await.unwrap();
+    eventually("the download counts", async || status(&get(bench.http, "shop.test").await) == 429).await;
 }

@@ -63,14 +63,16 @@ async fn the_first_segment_names_the_service_and_is_removed() {
     assert_eq!(status(&ask(dispatch, "[nonsense]", "/shop/").await), 400);
     assert_eq!(status(&ask(dispatch, "localhost", "/dead/").await), 502);
     register(&bench.control, &[]);
+    assert_eq!(error(&ask(dispatch, "localhost", "/shop/").await), (404, "unknown-service"));
     assert!(bench.control.upstreams(10).await.is_empty());
 }
 
 #[tokio::test]
-async fn a_service_that_has_lost_its_last_instance_is_awaited_and_then_unknown() {
+async fn a_service_whose_agent_has_stopped_is_awaited_and_then_unknown() {
     let shop = Upstream::echo("shop").await;
     let (bench, dispatch) = start_with(SOON);
     register(&bench.control, &[("shop", shop.address)]);
+    bench.control.await_services(&["shop".to_owned()]);
     register(&bench.control, &[]);
     let agent = async {
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -81,6 +83,7 @@ async fn a_service_that_has_lost_its_last_instance_is_awaited_and_then_unknown()
 
     let (bench, dispatch) = start_with(Duration::from_millis(100));
     register(&bench.control, &[("shop", shop.address)]);
+    bench.control.await_services(&["shop".to_owned()]);
     register(&bench.control, &[]);
     let is_unknown = async || error(&ask(dispatch, "localhost", "/shop/").await) == (404, "unknown-service");
     eventually("the service is unknown", is_unknown).await;

@@ -83,3 +83,14 @@ async fn a_malformed_http2_response_has_the_same_error_code() {
     let answer = get(bench.http, "shop.test").await;
     assert_eq!((status(&answer), field(&answer, "roo-error")), (502, Some("upstream-invalid-response")));
 }
+
+#[tokio::test]
+async fn the_limit_for_a_response_head_is_exact() {
+    const LIMIT: usize = 128 * 1024;
+    for (bytes, expected) in [(LIMIT, 200), (LIMIT + 1, 502), (140_000, 502)] {
+        let start = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nX-Large: ";
+        let head = format!("{start}{}\r\n\r\n", "a".repeat(bytes - start.len() - 4));
+        let (bench, _upstream) = serving(head.leak(), usize::MAX).await;
+        assert_eq!(status(&get(bench.http, "shop.test").await), expected, "{bytes}");
+    }
+}

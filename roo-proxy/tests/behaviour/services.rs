@@ -130,7 +130,7 @@ async fn what_stops_ends_what_it_has_and_gets_nothing_new() {
 }
 
 #[tokio::test]
-async fn requests_wait_for_a_service_that_has_lost_its_last_instance() {
+async fn requests_wait_for_a_service_only_if_its_agent_has_stopped() {
     let upstream = Upstream::echo("a").await;
     let bench = Dns::start().await.bench();
     bench.routes(&[
@@ -140,16 +140,12 @@ async fn requests_wait_for_a_service_that_has_lost_its_last_instance() {
     ]);
     let instance = endpoint(upstream.address, 1);
 
-    // An instance that was drained first is not expected back, and Docker announces a replacement itself.
-    let drained = ServiceTable::new([("shop".to_owned(), vec![Endpoint { stopping: true, ..instance.clone() }])]);
-    let tasks = [("shop".to_owned(), vec![instance.clone()])];
-    for before in [drained, ServiceTable::new(tasks.clone()).with_tasks(tasks)] {
-        bench.control.set_services(before);
-        bench.control.set_services(ServiceTable::default());
-        assert_eq!(status(&get(bench.http, "shop.test").await), 503);
-    }
+    bench.service("shop", vec![instance.clone()]);
+    bench.control.set_services(ServiceTable::default());
+    assert_eq!(status(&get(bench.http, "shop.test").await), 503);
 
     bench.service("shop", vec![instance.clone()]);
+    bench.control.await_services(&["shop".to_owned()]);
     bench.control.set_services(ServiceTable::default());
     let agent = async {
         assert_eq!(status(&get(bench.http, "fast.test").await), 503);

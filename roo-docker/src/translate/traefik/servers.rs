@@ -80,7 +80,11 @@ fn set_standby(label: &str, mut fallback: Effects, effects: &mut Effects) {
         return effects.warn(label, "is left out: make it a load balancer with the same options as the main service");
     };
 
-    if settings(&fallback, true) != settings(effects, true) {
+    let own_check = settings(&fallback, true);
+    let main_check = settings(effects, true);
+    if own_check.is_empty() && !main_check.is_empty() {
+        effects.set("health.skip_standby", "true");
+    } else if own_check != main_check {
         effects.warn(label, "gets the health check of the main service, and serves only while it passes that check");
     }
     effects.set("standby", servers);

@@ -38,21 +38,21 @@ impl CheckHeaders {
         Visit { entry, client_ip: Some(CLIENT_IP), host: public_host, path, agent }.headers(upstream)
     }
 
-    /// As [`CheckHeaders::new`], for a health check. `port` is the route's `health.port`.
+    /// As [`CheckHeaders::new`], for a health check. `is_other_port` says that `health.port` is not the instance's own.
     pub(in crate::forward) fn for_health(
         entry: &Entry,
         upstream: &Upstream,
         public_host: Option<&str>,
         path: &str,
         agent: &'static str,
-        port: Option<u16>,
+        is_other_port: bool,
     ) -> CheckHeaders {
         let visit = Visit { entry, client_ip: None, host: public_host, path, agent };
         let mut headers = visit.headers(upstream);
 
         // The server at another port gets no visitors, and may refuse an edit such as `Authorization`. `Host` stays edited.
         // A forwarding header that the route removes or replaces is left out, because its default is wrong for this application.
-        if port.is_some() {
+        if is_other_port {
             let unedited = visit.forwarding_headers(&upstream.destination.authority().to_string());
             headers.others.retain(|header| unedited.contains(header));
             headers.set_agent(agent);

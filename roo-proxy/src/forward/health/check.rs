@@ -15,7 +15,6 @@ use crate::forward::fastcgi::Script;
 use crate::forward::report::record_connect_error;
 use crate::route::policy::{Health, HealthProbe};
 use crate::router::Entry;
-use crate::upstream::Upstream;
 use crate::upstream::address::Address;
 use crate::upstream::connect_failure::ConnectFailure;
 use crate::upstream::connection::{ConnectError, UpstreamStream};
@@ -90,8 +89,8 @@ async fn probe(
     match &settings.probe {
         HealthProbe::Tcp => Ok(()),
         HealthProbe::Http { path, status: passing } => {
-            let mut request = request(entry, settings, upstream, path);
-            if upstream.is_fastcgi && settings.port.is_none() {
+            let mut request = request(entry, settings, instance, path);
+            if upstream.is_fastcgi && !is_other_port(settings, instance) {
                 let script = Script::for_own_request(worker, entry, path).await;
                 let script = script.ok_or("the script is missing, outside --file-roots, or not in fastcgi.scripts")?;
                 request.script = Some(script);
@@ -105,16 +104,23 @@ async fn probe(
         HealthProbe::Grpc { .. } if upstream.tls.is_some() && !upstream.is_http2 => {
             Err("a gRPC check of an https destination needs HTTP/2: set the route's protocol".to_owned())
         }
-        HealthProbe::Grpc { service } => call(request(entry, settings, upstream, grpc::PATH), service, stream).await,
+        HealthProbe::Grpc { service } => call(request(entry, settings, instance, grpc::PATH), service, stream).await,
     }
 }
 
+/// Whether `health.port` leads the check to another server than the one that visitors get.
+pub(super) fn is_other_port(settings: &Health, instance: &Instance) -> bool {
+    settings.port.is_some_and(|port| !matches!(instance.address, Address::Ip(own) if own.port() == port))
+}
+
 /// `health.host` and `health.headers` win over the headers that visitors' requests get.
-fn request<'a>(entry: &'a Entry, settings: &Health, upstream: &'a Upstream, path: &'a str) -> CheckRequest<'a> {
+fn request<'a>(entry: &'a Entry, settings: &Health, instance: &'a Instance, path: &'a str) -> CheckRequest<'a> {
+    let upstream = &instance.upstream;
     let own_host = settings.host.as_deref().map(str::to_owned);
     let public_host = own_host.clone().or_else(|| exact_host(entry));
 
-    let mut headers = CheckHeaders::for_health(entry, upstream, public_host.as_deref(), path, AGENT, settings.port);
+    let is_other_port = is_other_port(settings, instance);
+    let mut headers = CheckHeaders::for_health(entry, upstream, public_host.as_deref(), path, AGENT, is_other_port);
     headers.set(entry.route.get(keys::HEALTH_HEADERS));
     if let Some(host) = own_host {
         headers.host = host;

@@ -64,7 +64,7 @@ fn update(worker: &Rc<Worker>, entries: &[Arc<Entry>], permits: &Rc<Semaphore>, 
     for entry in entries {
         pick::renew(worker, entry);
         let group = entry.upstreams.group();
-        let checked = group.iter().filter(|_| entry.route.settings().health.is_some());
+        let checked = group.iter().filter(|_| entry.health_check().is_some());
         for instance in checked.flat_map(|group| &group.members).map(|member| &member.instance) {
             let start = || {
                 let task = monitor(worker.clone(), entry.clone(), instance.clone(), permits.clone());
@@ -79,7 +79,7 @@ fn update(worker: &Rc<Worker>, entries: &[Arc<Entry>], permits: &Rc<Semaphore>, 
 
 /// Checks one instance at its route's interval.
 async fn monitor(worker: Rc<Worker>, entry: Arc<Entry>, instance: Arc<Instance>, permits: Rc<Semaphore>) {
-    let (Some(settings), Some(health)) = (&entry.route.settings().health, &instance.health) else { return };
+    let (Some(settings), Some(health)) = (entry.health_check(), &instance.health) else { return };
     let (route, destination, address) = (&entry.origin, &instance.upstream.url, &instance.address);
     loop {
         let result = {
@@ -87,7 +87,7 @@ async fn monitor(worker: Rc<Worker>, entry: Arc<Entry>, instance: Arc<Instance>,
             Box::pin(check::run(&worker, &entry, settings, &instance)).await
         };
         metrics::health_check(route, result.is_ok());
-        let is_passing = result.is_ok() && settings.port.is_none();
+        let is_passing = result.is_ok() && !check::is_other_port(settings, &instance);
         if health.record(result.clone(), (settings.rise, settings.fall), Instant::now()) {
             match result.map_err(|failure| failure.text) {
                 Ok(()) => tracing::info!(%route, %destination, %address, "an instance passes its health checks again"),

@@ -161,7 +161,7 @@ fn is_due(entry: &Entry, member: &Member, now: Instant) -> bool {
     }
 
     // A health check of the same port makes the first connection.
-    let is_checked = entry.route.settings().health.as_ref().is_some_and(|check| check.port.is_none());
+    let is_checked = entry.health_check().is_some_and(|check| check.port.is_none());
     let is_left_to_check = is_checked && !instance.is_unreachable(now);
     // During a restart, the waiting requests connect.
     let is_left_to_requests = !member.is_task && entry.upstreams.is_restarting(now);

@@ -145,7 +145,7 @@ async fn verify_member(
     confirms: bool,
 ) -> Result<Verified, String> {
     let (instance, address) = (&member.instance, &member.instance.address);
-    let (health, mut verified) = (&entry.route.settings().health, Verified::Address);
+    let (health, mut verified) = (entry.health_check(), Verified::Address);
     if entry.may_probe() || entry.may_connect() && instance.is_unreachable(Instant::now()) {
         let confirmation = match member.is_task {
             true => Confirmation::None,

@@ -55,6 +55,8 @@ const INTERIM_BYTES_MAX: u32 = 2 << 20;
 /// What a queued interim response takes in addition to its headers.
 const INTERIM_OVERHEAD_BYTES: usize = 256;
 
+const HEAD_TOO_LARGE: Malformed = Malformed("the response headers are larger than 128 KiB");
+
 impl Attempt<'_> {
     /// Sends and reads until the final head is complete: its length.
     #[inline(always)]
@@ -114,6 +116,9 @@ impl Attempt<'_> {
     #[inline(always)]
     fn head<D: Downstream>(&mut self, client: &mut D) -> Result<Option<usize>, Malformed> {
         while let Some(length) = self.end.find_response(&self.connection.input) {
+            if length > HEAD_BYTES_MAX {
+                return Err(HEAD_TOO_LARGE);
+            }
             if !seems_interim(&self.connection.input) {
                 return Ok(Some(length));
             }
@@ -123,7 +128,7 @@ impl Attempt<'_> {
         }
         match &self.connection.input[..] {
             [] => Ok(None),
-            input if input.len() > HEAD_BYTES_MAX => Err(Malformed("the response headers are larger than 128 KiB")),
+            input if input.len() > HEAD_BYTES_MAX => Err(HEAD_TOO_LARGE),
             input if !may_be_response(input) => Err(Malformed("the response does not start with HTTP/1.0 or HTTP/1.1")),
             _ => Ok(None),
         }

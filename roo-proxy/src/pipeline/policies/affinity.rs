@@ -64,6 +64,13 @@ impl Cookie {
             .map(|value| String::from_utf8_lossy(value).into())
             .collect()
     }
+
+    /// A standby sets no cookie, so that the client returns to its former instance. Among several standbys, a session
+    /// therefore stays by the hash of its cookie, or else of its address. `None` if the route has no standby.
+    fn standby_hash(&self, context: &RequestContext<'_>) -> Option<u64> {
+        context.entry.standby.as_ref()?;
+        cookie(context.request, &self.name).map(stable_hash).or_else(|| hash(context, &HashBy::Client))
+    }
 }
 
 impl Policy for Affinity {
@@ -82,7 +89,9 @@ impl Policy for Affinity {
             let sent = own.sent(context.request);
             (!sent.is_empty()).then(|| (sent, context.client.worker.shared.sticky_key.load_full(), own.scopes.clone()))
         });
-        if hash.is_some() || sticky.is_some() {
+        let standby_hash = self.cookie.as_ref().and_then(|own| own.standby_hash(context));
+
+        if hash.is_some() || sticky.is_some() || standby_hash.is_some() {
             context.edits.affinity = Some(Rc::new(move |member: &Member| {
                 let identity = &member.instance.identity;
                 if let Some((sent, key, scopes)) = &sticky
@@ -91,6 +100,8 @@ impl Policy for Affinity {
                 {
                     return Some(u64::MAX - rank as u64);
                 }
+
+                let hash = hash.or(standby_hash.filter(|_| member.instance.upstream.is_standby()));
                 hash.map(|hash| identity.score(hash, member.weight))
             }));
         }

@@ -37,7 +37,7 @@ impl Policy for InFlightPerClient {
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         let client = address_key(context.client_ip());
-        context.client_permit = context.entry.open_by_client.try_acquire(client, self.max);
+        context.client_permit = context.client.permit.try_acquire(&context.entry.open_by_client, client, self.max);
         match context.client_permit {
             Some(_) => Decision::Continue,
             None => Decision::Reply(refuse(context, &TOO_MANY_OF_CLIENT, RETRY_AFTER)),

@@ -87,6 +87,7 @@ keys! {
     FAIL_FAST: bool = "fail_fast";
     AWAIT_CONTINUE: bool = "await_continue";
     KEEP_WEBSOCKETS: bool = "keep_websockets";
+    HEALTH_SKIP_STANDBY: bool = "health.skip_standby";
     HEALTH_HEADERS: Vec<(HeaderName, HeaderValue)> = "health.headers";
     MAINTENANCE_RETRY_AFTER: Duration = "maintenance.retry_after";
     ERROR_PAGES_BROWSERS_ONLY: bool = "error_pages.browsers_only";

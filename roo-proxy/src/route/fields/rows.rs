@@ -515,6 +515,7 @@ fn availability() -> Vec<Field> {
         row("health.status", Statuses, "statuses that pass").defaults_to("200-399").with_one_of(&["health.path"]).example(r#"["200-299"]"#),
         row("health.port", number(1, 65_535), "port to check").if_unset("the instance's").value("PORT").example("8081"),
         row("health.host", Text, "`Host` header of a check").if_unset("as for requests").value("HOST").example("shop.example").read_by(health::host),
+        row("health.skip_standby", Flag, "do not check the `standby`, such as a holding page that lacks the path").since_level(9),
         row("health.headers", Map, "headers of an HTTP or gRPC check")
             .with_flag("health-header").since_level(3).example(r#"{"x-probe": "1"}"#).template(&[]),
         row("maintenance", Switch, "maintenance mode: answer with 503").limit().instead_of_to(),

@@ -98,7 +98,8 @@ impl Relay {
         reusable: bool,
         has_ended: bool,
     ) -> Relay {
-        let PendingResponse { connection: upstream, upload, answered, .. } = answered;
+        let PendingResponse { connection: upstream, mut upload, answered, .. } = answered;
+        upload.forget_kept();
         let body = Decoder::tolerant(kind.framing);
         Relay {
             room: upstream.input.capacity(),
@@ -199,6 +200,9 @@ impl Relay {
         stream_timeouts: Option<StreamTimeouts>,
     ) -> Poll<Abort> {
         self.report_progress();
+        if self.upload.is_over() {
+            self.upload.release_buffer(&connection.worker.buffers);
+        }
         self.upstream.gather(context);
         if let Poll::Ready(abort) = client.poll_aborted(context) {
             return Poll::Ready(abort);

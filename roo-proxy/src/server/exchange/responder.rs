@@ -82,7 +82,8 @@ pub(crate) trait Responder: Downstream {
     ) -> Poll<Result<(), Abort>>;
 
     /// Sends the front of a piece of a [streamed](LocalResponse::streamed) local body, and removes that from `piece`.
-    fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes) -> Poll<Result<(), Abort>>;
+    /// `sent` is the length of the body before `piece`.
+    fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes, sent: u64) -> Poll<Result<(), Abort>>;
 
     /// Ends a streamed body.
     fn send_end(&mut self, trailers: Option<HeaderMap>) -> Result<(), Abort>;

@@ -83,7 +83,7 @@ impl Transfer {
             self.is_blocked = true;
             if !self.piece.is_empty() {
                 let before = self.piece.len();
-                ready!(to.poll_send_local(context, &mut self.piece))?;
+                ready!(to.poll_send_local(context, &mut self.piece, self.sent))?;
                 self.sent += (before - self.piece.len()) as u64;
                 self.activity.moved();
                 continue;

@@ -191,6 +191,7 @@ where
                 Ok(0) if self.connection.client.tls.is_none() => {
                     let timeout = self.connection.client.worker.shared.config.timeouts.half_closed;
                     self.closed = Some(Closed::new(sent, timeout));
+                    self.connection.client.permit.pause();
                 }
                 Ok(0) | Err(_) => return Poll::Ready(()),
                 Ok(_) => {}

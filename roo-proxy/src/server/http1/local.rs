@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use bytes::BytesMut;
 
 use super::{AfterResponse, Connection};
-use crate::codec::{Framing, write_capitalized_response_header, write_field, write_number};
+use crate::codec::{Framing, Spellings, write_capitalized_response_header, write_field, write_number};
 use crate::forward::{write_connection, write_status};
 use crate::message::failure::Failure;
 use crate::message::local_reply::{self, Form};
@@ -47,8 +47,12 @@ fn refusal(failure: Failure, id: &RequestId) -> (BytesMut, u16, usize) {
 pub(super) fn write_local(out: &mut BytesMut, local: &LocalResponse<'_>, is_http10: bool) {
     let (response, status) = (&local.response, local.response.status().as_u16());
     write_status(out, is_http10, status, b"");
+    let spellings = response.extensions().get::<Spellings>();
     for (name, value) in response.headers() {
-        write_capitalized_response_header(out, name.as_ref(), value.as_bytes());
+        match spellings.and_then(|spellings| spellings.get(name.as_ref())) {
+            Some(spelled) => write_field(out, spelled, value.as_bytes()),
+            None => write_capitalized_response_header(out, name.as_ref(), value.as_bytes()),
+        }
     }
     // A cached response keeps its own.
     if !response.headers().contains_key(http::header::DATE) {

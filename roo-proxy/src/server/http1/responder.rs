@@ -69,10 +69,35 @@ impl<S: Wire> Http1Downstream<'_, S> {
 
     /// Ready once the output has room for another piece of the body.
     fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Abort>> {
+        // A client that has half-closed and still reads counts again, or it could evade `max_in_flight_per_client`.
+        if !self.connection.client.permit.resume() {
+            return Poll::Ready(Err(Abort::ClientGone));
+        }
+
         if self.output.len() < BUFFER_BYTES {
             return Poll::Ready(Ok(()));
         }
         self.connection.poll_write_all(context, &mut self.output).map_err(|_| Abort::ClientGone)
+    }
+
+    /// Appends a piece of the body to the output.
+    fn queue_content(&mut self, content: &[u8]) {
+        if self.output.capacity() == 0 {
+            self.output = self.connection.client.worker.buffers.take();
+        }
+        Encoder::new(self.response_framing).content(&mut self.output, content);
+    }
+
+    /// How many of the next `bytes` of the body go to the socket without a copy. `rest` is the body's remaining length.
+    #[inline(always)]
+    fn direct_bytes(&self, bytes: usize, rest: u64) -> usize {
+        if Encoder::new(self.response_framing) != Encoder::Plain || !self.output.is_empty() {
+            return 0;
+        }
+
+        // The request must stop counting before its client has the last byte, so the end is queued instead.
+        let queues_end = bytes as u64 == rest && self.connection.client.permit.is_held();
+        if queues_end { bytes.saturating_sub(BUFFER_BYTES) } else { bytes }
     }
 
     /// Sends the rest of a body that the upstream has not waited for before its 101. Returns whether all was sent.
@@ -141,7 +166,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
     async fn tunnel(&mut self, client: &Client, record: &mut Record, mut upstream: PendingResponse, closes_idle: bool) {
         let is_uploaded = self.request.framing.is_empty() || self.finish_upload(&mut upstream).await;
         record.received = self.received();
-        if is_uploaded && self.connection.flush(&mut self.output).await {
+        if is_uploaded && client.permit.resume() && self.connection.flush(&mut self.output).await {
             record.end = End::Whole;
             client.worker.buffers.give(std::mem::take(&mut self.output));
             let is_websocket =
@@ -167,7 +192,10 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
                 client.activity.resets.set(ends_by_close);
                 self.response_framing = framing;
             }
-            None => client.activity.ends.set(local.closes),
+            None => {
+                client.activity.ends.set(local.closes);
+                client.permit.release();
+            }
         }
         self.after = if local.closes { AfterResponse::LingeringClose } else { AfterResponse::KeepAlive };
         Ok(())
@@ -194,6 +222,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         let closing = if let Some(body) = body {
             self.output.extend_from_slice(body);
             client.activity.ends.set(!keeps);
+            client.permit.release();
             AfterResponse::Close
         } else {
             // An orderly close, even by a panic, would pass for the end of such a body.
@@ -214,15 +243,14 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         bytes: usize,
     ) -> Poll<Result<More, Abort>> {
         ready!(self.poll_room(context))?;
-        let encoder = Encoder::new(self.response_framing);
-        let taken = if encoder == Encoder::Plain && self.output.is_empty() {
-            match ready!(Pin::new(&mut self.connection.stream).poll_write(context, &input[..bytes])) {
+        let taken = if let direct @ 1.. = self.direct_bytes(bytes, body.expects()) {
+            match ready!(Pin::new(&mut self.connection.stream).poll_write(context, &input[..direct])) {
                 Ok(0) | Err(_) => return Poll::Ready(Err(Abort::ClientGone)),
                 Ok(taken) => taken,
             }
         } else {
             let taken = bytes.min(BUFFER_BYTES);
-            encoder.content(&mut self.output, &input[..taken]);
+            self.queue_content(&input[..taken]);
             taken
         };
         consume(input, taken);
@@ -239,26 +267,35 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         body: &mut TransformedBody,
     ) -> Poll<Result<(), Abort>> {
         ready!(self.poll_room(context))?;
-        Encoder::new(self.response_framing).content(&mut self.output, &body.take(BUFFER_BYTES));
+        self.queue_content(&body.take(BUFFER_BYTES));
         Poll::Ready(Ok(()))
     }
 
-    fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes) -> Poll<Result<(), Abort>> {
+    fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes, sent: u64) -> Poll<Result<(), Abort>> {
         ready!(self.poll_room(context))?;
-        let encoder = Encoder::new(self.response_framing);
-        if encoder == Encoder::Plain && self.output.is_empty() {
-            match ready!(Pin::new(&mut self.connection.stream).poll_write(context, piece)) {
+        let rest = match self.response_framing {
+            Framing::Length(length) => length.saturating_sub(sent),
+            _ => u64::MAX,
+        };
+
+        if let direct @ 1.. = self.direct_bytes(piece.len(), rest) {
+            match ready!(Pin::new(&mut self.connection.stream).poll_write(context, &piece[..direct])) {
                 Ok(0) | Err(_) => return Poll::Ready(Err(Abort::ClientGone)),
                 Ok(taken) => piece.advance(taken),
             }
         } else {
-            encoder.content(&mut self.output, &piece.split_to(piece.len().min(BUFFER_BYTES)));
+            let queued = piece.split_to(piece.len().min(BUFFER_BYTES));
+            self.queue_content(&queued);
+            if queued.len() as u64 == rest {
+                self.connection.client.permit.release();
+            }
         }
         Poll::Ready(Ok(()))
     }
 
     fn send_end(&mut self, trailers: Option<HeaderMap>) -> Result<(), Abort> {
         Encoder::new(self.response_framing).end(&mut self.output, trailers.as_ref());
+        self.connection.client.permit.release();
         Ok(())
     }
 
@@ -284,6 +321,10 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         if ready!(self.poll_flush(context)).is_err() {
             return Poll::Ready(());
         }
+        if self.output.capacity() > 0 {
+            self.connection.client.worker.buffers.give(std::mem::take(&mut self.output));
+        }
+
         // During an upload, reading the body notices a disconnect.
         if is_upload_over || self.is_truncated { self.poll_gone(context) } else { Poll::Pending }
     }

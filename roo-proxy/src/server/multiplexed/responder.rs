@@ -154,7 +154,7 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
         Poll::Ready(Ok(self.stream.send_data(body.take(room), false)?))
     }
 
-    fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes) -> Poll<Result<(), Abort>> {
+    fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes, _: u64) -> Poll<Result<(), Abort>> {
         let room = ready!(self.stream.poll_room(context, piece.len()))?;
         Poll::Ready(Ok(self.stream.send_data(piece.split_to(room.min(piece.len())), false)?))
     }

@@ -114,6 +114,10 @@ impl<S: RequestStream> AsyncRead for Duplex<'_, '_, S> {
         let bytes = self.input.len().min(buffer.remaining());
         buffer.put_slice(&self.input[..bytes]);
         self.input.advance(bytes);
+        if self.input.is_empty() {
+            // An empty piece still holds the buffer that it was read into.
+            self.input = Bytes::new();
+        }
         Poll::Ready(Ok(()))
     }
 }

@@ -314,6 +314,10 @@ impl RequestSide {
                 Err(_) => return Poll::Ready(Err(Reason::INTERNAL_ERROR.into())),
             }
         }
+
+        if self.coded.is_empty() {
+            self.coded = BytesMut::new();
+        }
         Poll::Ready(Ok(()))
     }
 
@@ -362,10 +366,15 @@ impl AsyncRead for Exchange {
         }
         self.request.is_late |= !self.request.is_ended;
         while self.input.is_empty() {
-            match ready!(self.poll_input(context)) {
-                Ok(true) => self.turn.link().hears(),
-                Ok(false) => return Poll::Ready(Ok(())),
-                Err(fault) => return Poll::Ready(Err(self.lose(&fault))),
+            match self.poll_input(context) {
+                Poll::Ready(Ok(true)) => self.turn.link().hears(),
+                Poll::Ready(Ok(false)) => return Poll::Ready(Ok(())),
+                Poll::Ready(Err(fault)) => return Poll::Ready(Err(self.lose(&fault))),
+                Poll::Pending => {
+                    // A stream that waits for its next message keeps no buffer.
+                    self.input = BytesMut::new();
+                    return Poll::Pending;
+                }
             }
         }
         let bytes = self.input.len().min(buffer.remaining());

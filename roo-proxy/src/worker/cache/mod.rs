@@ -80,6 +80,7 @@ pub(crate) struct Head {
     pub(crate) vary: Arc<Vec<HeaderName>>,
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
+    pub(crate) spellings: Option<crate::codec::Spellings>,
     pub(crate) instance: Option<Arc<Instance>>,
     /// The `source` of its route.
     pub(crate) source: Option<String>,
@@ -100,7 +101,8 @@ impl Head {
 
     fn bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-        ITEM_BYTES + headers + FIELD_BYTES * self.headers.len() + self.labels.bytes()
+        let spellings = self.spellings.as_ref().map_or(0, |spellings| spellings.bytes());
+        ITEM_BYTES + headers + spellings + FIELD_BYTES * self.headers.len() + self.labels.bytes()
     }
 }
 

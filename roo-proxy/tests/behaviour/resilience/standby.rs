@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::held::with_full_backlog;
-use super::{Site, outcome, proxy, set_instance, start, tail, until_waiting};
+use super::{App, Site, outcome, proxy, set_instance, start, tail, until_waiting};
 use crate::bench::{Bench, SOON, eventually, loopback};
 use crate::client::{field, full, raw};
 use crate::ports::{at, free};
@@ -74,11 +74,14 @@ async fn one_working_instance_among_many_keeps_the_standby_idle() {
     let working = Upstream::echo("first").await;
     let mut to = futures_util::future::join_all((0..6).map(|_| refusing())).await;
     to.push(working.url());
-    let (bench, standby) = with_standby(json!({ "to": to })).await;
+    let standby = App::start().await;
+    let bench = proxy(&json!({ "to": to, "standby": standby.upstream.url() }));
     for _ in 0..8 {
         assert_eq!(served_by(&bench, "POST /").await, "first");
     }
-    assert_eq!(standby.connections(), 0);
+
+    // After a refused connection, the prober connects to the standby too. So this counts requests, not connections.
+    assert!(standby.state.seen.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -301,4 +304,38 @@ async fn a_shared_standby_guards_its_paths_only_while_it_serves() {
         assert_eq!(field(&response, "roo-error"), admin.is_none().then_some("ambiguous-path"), "{response}");
         assert_eq!(name_in(&get("/api/users").await), other);
     }
+}
+
+#[tokio::test]
+async fn a_standby_that_is_exempt_from_the_health_check_serves_although_it_would_fail() {
+    let application = App::start().await;
+    application.state.status.store(500, SeqCst);
+    let holding_page = App::start().await;
+    holding_page.state.status.store(404, SeqCst);
+
+    let health = json!({ "path": "/up", "interval": "100ms", "fall": 1, "skip_standby": true });
+    let bench =
+        proxy(&json!({ "to": application.upstream.url(), "standby": holding_page.upstream.url(), "health": health }));
+    let is_unhealthy = async || bench.control.upstreams(1).await.first().is_some_and(|it| it.state == "unhealthy");
+    eventually("the check fails", is_unhealthy).await;
+
+    assert_eq!(outcome(start(&bench, "GET /")).await, "404");
+    assert_eq!(*holding_page.state.seen.lock().unwrap(), ["/"]);
+}
+
+#[tokio::test]
+async fn a_session_stays_on_one_of_several_standbys() {
+    let standbys = [Upstream::echo("one").await, Upstream::echo("two").await];
+    let urls = standbys.each_ref().map(Upstream::url);
+    let bench = proxy(&json!({ "to": refusing().await, "standby": urls, "sticky": { "cookie": "session" } }));
+
+    let mut used = std::collections::BTreeSet::new();
+    for cookie in (0..40).map(|number| format!("Cookie: session={number}\r\n")).chain([String::new()]) {
+        let request = format!("GET / HTTP/1.1\r\nHost: app.test\r\n{cookie}Connection: close\r\n\r\n");
+        let first = raw(bench.http, &request).await;
+        let second = raw(bench.http, &request).await;
+        assert_eq!(name_in(&first), name_in(&second), "{cookie}");
+        used.insert(name_in(&first).to_owned());
+    }
+    assert_eq!(Vec::from_iter(used), ["one", "two"]);
 }

@@ -183,11 +183,12 @@ async fn an_admitted_connection_wakes_the_service_and_counts_as_use() {
 }
 
 #[tokio::test]
-async fn a_connection_waits_for_a_service_that_has_lost_its_last_instance() {
+async fn a_connection_waits_for_a_service_whose_agent_has_stopped() {
     let (bench, upstream) = (opening(Config::default()), greeter("a").await);
     let address = serve(&bench, Tcp, json!({"to": "tcp://db.service.roo", "replacement_timeout": "10m"})).await;
     let registered = ServiceTable::new([("db".to_owned(), vec![endpoint(upstream.address, 1)])]);
     bench.control.set_services(registered.clone());
+    bench.control.await_services(&["db".to_owned()]);
     bench.control.set_services(ServiceTable::default());
 
     let agent = async {

@@ -173,6 +173,11 @@ impl Session<'_> {
                         proxy.set_scaled(services);
                     }
                 }
+                Ok(ToAgent::Awaited(services)) => {
+                    if let Some(proxy) = self.proxy {
+                        proxy.await_services(&services);
+                    }
+                }
                 Ok(ToAgent::Event(event)) => self.registry.deliver(event),
                 Ok(ToAgent::Published { error }) => {
                     let publisher = self.publishers.lock().pop_front();
@@ -197,6 +202,7 @@ impl Session<'_> {
         let mut campaigns = interval(CAMPAIGN_INTERVAL);
         campaigns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut reporter = self.proxy.cloned().map(Reporter::new);
+        let mut has_announced_stop = false;
 
         while !(shutdown.is_cancelled() && self.registry.is_released()) {
             let messages = tokio::select! {
@@ -213,6 +219,10 @@ impl Session<'_> {
                 () = async { shutdown.cancelled().await; sleep(GOODBYE_PAUSE).await } => Vec::new(),
             };
 
+            if shutdown.is_cancelled() && !has_announced_stop {
+                has_announced_stop = true;
+                sink.feed(Message::text(encode(&ToNode::Stopping))).await?;
+            }
             for message in messages {
                 sink.feed(Message::text(encode(&message))).await?;
             }

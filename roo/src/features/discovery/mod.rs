@@ -22,6 +22,7 @@ mod lobby;
 pub(crate) mod model;
 pub(crate) mod protocol;
 pub(crate) mod registrar;
+mod stopping_agents;
 mod stored;
 
 use self::api::compat;
@@ -29,6 +30,7 @@ use self::catalog::CatalogCache;
 use self::dialects::{Dialects, Setup};
 use self::docker::{SwarmState, departure};
 use self::registrar::Registrar;
+use self::stopping_agents::StoppingAgents;
 use super::Feature;
 use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
@@ -44,6 +46,7 @@ pub(crate) struct Discovery {
     /// `None` without `--swarm`.
     pub(crate) swarm: Option<SwarmState>,
     pub(crate) scaled: docker::scale::ScalerStatus,
+    stopping_agents: StoppingAgents,
 }
 
 /// Starts the registry, loads the catalog into the proxy and, with `--swarm`, watches Docker.
@@ -72,6 +75,7 @@ pub(crate) fn start(
         config.discovery.dispatch.latency,
     );
 
+    let stopping_agents = StoppingAgents::start(store, control.clone());
     let data_dir = Some(config.data_dir.as_path());
     let setup = Setup {
         config: &config.discovery,
@@ -83,7 +87,7 @@ pub(crate) fn start(
         dns,
         proxy: Some(control.clone()),
     };
-    Ok(Discovery { catalog, registrar, dialects: dialects::start(setup)?, swarm, scaled })
+    Ok(Discovery { catalog, registrar, dialects: dialects::start(setup)?, swarm, scaled, stopping_agents })
 }
 
 pub(super) const FEATURE: Feature = Feature {

@@ -20,6 +20,8 @@ pub(crate) enum ToNode {
         ttl: u64,
     },
     Remove(RecordId, Cause),
+    /// The agent is stopping, and removes all its records next.
+    Stopping,
     /// Answered with `published`.
     Publish(Event),
     /// Answered with `pong`.
@@ -51,6 +53,8 @@ pub(crate) enum ToAgent {
     Pong(Leadership),
     /// All services that are scaled on demand. It is also sent before `synced`.
     Scaled(Vec<ScaledService>),
+    /// The services of [another agent that is stopping](super::stopping_agents).
+    Awaited(Vec<String>),
     /// The leader among the agents, if one is known.
     Elected {
         leader: Option<u64>,

@@ -13,8 +13,8 @@ use super::freshness::{self, VARY_MAX, is_about_request};
 use super::reply::{self, Conditions, Content};
 use super::request::{Audience, variant_key};
 use super::{Settings, TAG_HEADERS, version};
-use crate::codec::{Framing, Response};
-use crate::forward::{FinalHead, PendingResponse, header_map};
+use crate::codec::{Framing, Response, Spellings};
+use crate::forward::{FinalHead, PendingResponse, header_map, passing};
 use crate::message::cache_status::CacheStatus;
 use crate::message::failure::Failure;
 use crate::message::streaming;
@@ -275,6 +275,7 @@ impl Miss {
             vary,
             status: StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY),
             headers,
+            spellings: previous.map_or_else(|| spellings_of(answered), |head| head.spellings.clone()),
             instance: instance.cloned(),
             source: sent.entry.route.source.clone(),
             version: previous.map(|head| head.version).or_else(of_instance).unwrap_or(self.version),
@@ -306,6 +307,11 @@ impl Miss {
         self.resource.vary.store(all.clone());
         all
     }
+}
+
+fn spellings_of(answered: &PendingResponse) -> Option<Spellings> {
+    let response = answered.read_again(false).ok()?.response;
+    Spellings::of(passing(&response).map(|field| field.name))
 }
 
 /// How a response may be shared.

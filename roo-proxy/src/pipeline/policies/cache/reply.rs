@@ -150,6 +150,9 @@ pub(super) fn build(
     let mut response = Box::new(Response::new(Bytes::new()));
     *response.status_mut() = status;
     *response.headers_mut() = headers;
+    if let Some(spellings) = &head.spellings {
+        response.extensions_mut().insert(spellings.clone());
+    }
     match (content, part) {
         (Content::Whole(body), None) => set_body(context, &mut response, body),
         (Content::Whole(body), Some(part)) => {

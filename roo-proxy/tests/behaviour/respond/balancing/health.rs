@@ -308,6 +308,18 @@ async fn a_health_check_of_another_port_has_the_host_of_its_route_and_no_other_e
 }
 
 #[tokio::test]
+async fn a_health_check_that_names_the_instances_own_port_has_the_edits() {
+    let edits = json!({"set": {"Authorization": "Bearer key"}});
+    let headers = headers_of_check(|application| {
+        let health = json!({"path": "/up", "port": application.address.port()});
+        json!({"to": application.url(), "headers": {"request": edits}, "health": health})
+    })
+    .await;
+
+    assert_eq!(headers["authorization"], "Bearer key");
+}
+
+#[tokio::test]
 async fn a_health_check_of_another_port_lacks_the_forwarding_headers_that_its_route_changes() {
     let application = nobody().await;
     let edits = json!({"set": {"X-Forwarded-Port": "8443"}, "remove": ["X-Forwarded-Host"]});

@@ -197,3 +197,21 @@ async fn a_location_finer_than_the_country_shares_only_a_page_with_its_own_lifet
         assert!(site.is_hit("GET /stated", &[(name, "2")]).await, "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_cached_header_keeps_its_spelling_unless_it_is_a_common_one() {
+    let upstream = crate::upstream::Upstream::says(&[
+        "HTTP/1.1 200 OK\r\ncache-control: max-age=600\r\nx-amz-meta-sha256: a\r\nX-Amz-Meta-Owner: b\r\nX-WP-Total: 1\r\n\
+         content-length: 0\r\n\r\n",
+    ])
+    .await;
+    let bench = crate::bench::Bench::start();
+    bench.routes(&[("shop.test:http", super::route(&upstream, json!({})).to_string())]);
+
+    for outcome in ["Roo; fwd=", "Roo; hit"] {
+        let response = crate::client::get(bench.http, "shop.test").await;
+        for line in [outcome, "x-amz-meta-sha256: a", "X-Amz-Meta-Owner: b", "X-WP-Total: 1", "Cache-Control: max"] {
+            assert!(response.contains(line), "no {line} in {response}");
+        }
+    }
+}

@@ -23,6 +23,7 @@ use crate::api::{ApiError, Rights, Scope};
 use crate::features::discovery::api::compat::{audited, check_publish, check_write};
 use crate::features::discovery::api::socket::{self, Admission, Handshake};
 use crate::features::discovery::protocol::{ToAgent, ToNode, Update, encode};
+use crate::features::discovery::stopping_agents::StoppingAgents;
 use crate::features::discovery::{docker, election};
 use crate::input::json;
 use crate::store::keys;
@@ -64,6 +65,7 @@ struct Session {
     heard_at: Instant,
     silence_max: Duration,
     control: Control,
+    stopping_agents: StoppingAgents,
     usage: RemoteUsage,
     /// The scaled services as the agent knows them.
     scaled: Option<Vec<ScaledService>>,
@@ -79,6 +81,7 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
     })?;
     let control = api.control.clone();
     let store = api.store.clone();
+    let stopping_agents = api.stopping_agents.clone();
 
     let Handshake { upgrade, admission } = handshake;
     let bytes_max = if rights.check_write_any().is_ok() { MESSAGE_BYTES_MAX } else { READER_MESSAGE_BYTES_MAX };
@@ -100,6 +103,7 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
             heard_at: Instant::now(),
             silence_max: SILENCE_MAX,
             control,
+            stopping_agents,
             usage,
             scaled: None,
             refused_usage: BTreeSet::new(),
@@ -140,12 +144,17 @@ impl Session {
         self.send(ToAgent::Synced(self.leadership)).await?;
         self.heard_at = Instant::now();
         let mut notices = Vec::new();
+        let mut awaited = self.stopping_agents.subscribe();
         loop {
             tokio::select! {
                 message = timeout_at(self.heard_at + self.silence_max, self.socket.recv()) => {
                     self.receive(message.map_err(|_| (close_code::AWAY, "the agent is silent".to_owned()))?).await?;
                 }
                 _ = subscription.notices.recv_many(&mut notices, NOTICES_PER_FLUSH) => self.check_admission()?,
+            }
+            // Each of these precedes the removal of the records, so it needs no wake-up of its own.
+            while let Ok(services) = awaited.try_recv() {
+                self.send_awaited(&services).await?;
             }
             for shared in notices.drain(..) {
                 if let Some(message) = self.forward(&shared) {
@@ -170,6 +179,12 @@ impl Session {
             }
         }
         if chunk.is_empty() { Ok(()) } else { self.send(ToAgent::Changes(chunk)).await }
+    }
+
+    async fn send_awaited(&mut self, services: &[String]) -> Result<(), CloseReason> {
+        let may_read = |service: &&String| prefix_of(service).is_some_and(|prefix| self.rights.may_read(&prefix));
+        let readable: Vec<String> = services.iter().filter(may_read).cloned().collect();
+        if readable.is_empty() { Ok(()) } else { self.send(ToAgent::Awaited(readable)).await }
     }
 
     fn check_admission(&self) -> Result<(), CloseReason> {
@@ -219,6 +234,14 @@ impl Session {
                         _ => drop(held),
                     }
                     self.admission.audit(audited("delete", &id), None).await;
+                }
+                None
+            }
+            ToNode::Stopping => {
+                let services = self.registry.snapshot().services_of(self.held.keys());
+                if !services.is_empty() {
+                    self.stopping_agents.announce(&services).await;
+                    self.heard_at = Instant::now();
                 }
                 None
             }

@@ -18,6 +18,7 @@ use crate::features::discovery::catalog::CatalogCache;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::scale::ScalerStatus;
 use crate::features::discovery::registrar::Registrar;
+use crate::features::discovery::stopping_agents::StoppingAgents;
 use crate::opaque::Opaque;
 
 api_state!(DiscoveryApi {
@@ -27,6 +28,7 @@ api_state!(DiscoveryApi {
     scaled: ScalerStatus,
     compat: Compat,
     control: Control,
+    stopping_agents: StoppingAgents,
 });
 
 pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, discovery: &Discovery) -> Opaque<DiscoveryApi> {
@@ -42,6 +44,7 @@ pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, discovery: &Discov
             shutdown: context.shutdown.clone(),
         },
         control: context.control.clone(),
+        stopping_agents: discovery.stopping_agents.clone(),
     })
 }
 

@@ -1,6 +1,7 @@
 //! One function for each cause of a route's state. None depends on another.
 
 use jiff::Timestamp;
+use roo_proxy::ShellWord;
 use roo_proxy::evidence::{Millis, RequestFailure};
 
 use super::decide::{Facts, Verdict};
@@ -81,7 +82,10 @@ fn no_healthy_instance(facts: &Facts) -> Option<Verdict> {
 fn with_standby(facts: &Facts, mut down: Verdict) -> Verdict {
     match &facts.standby {
         Some(Standby::Ready) => {
-            let predicate = format!("is served by its standby, since {}", down.problem.cause);
+            let mut predicate = format!("is served by its standby, since {}", down.problem.cause);
+            if let Some(failure) = facts.outcomes.last_failure.filter(|_| facts.outcomes.share.is_failing()) {
+                predicate += &format!("; most requests fail: {}", failure.describe());
+            }
             Verdict { check: down.check, ..Verdict::new(RouteState::Degraded, &predicate, &down.problem.fix) }
         }
         Some(Standby::Down(error)) => {
@@ -146,7 +150,11 @@ fn failing_without_report(facts: &Facts) -> Option<Verdict> {
 }
 
 fn with_request_fix(facts: &Facts, state: RouteState, cause: String, failure: RequestFailure) -> Verdict {
-    let fix = format!("{}; `roo tail '{}'` and the Traffic page show the failed requests", failure.fix(), facts.rule);
+    let fix = format!(
+        "{}; `roo tail {}` and the Traffic page show the failed requests",
+        failure.fix(),
+        ShellWord(&facts.rule)
+    );
     Verdict::because(state, &format!("is {}", state.as_str()), Problem { cause, fix }).reported_by(Check::Errors)
 }
 
@@ -164,7 +172,7 @@ fn stuck_update(facts: &Facts) -> Option<Verdict> {
 
 fn paused(facts: &Facts) -> Option<Verdict> {
     let (target, since) = facts.pause.as_ref()?;
-    let problem = Problem { cause: format!("since {since}"), fix: format!("`roo route resume '{target}'`") };
+    let problem = Problem { cause: format!("since {since}"), fix: format!("`roo route resume {}`", ShellWord(target)) };
     Some(Verdict::because(RouteState::Paused, "is paused", problem))
 }
 

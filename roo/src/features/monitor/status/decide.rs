@@ -90,7 +90,11 @@ pub(crate) fn decide(facts: Facts) -> Status {
     // An application is expected to be down during a pause.
     let counts = |state| facts.pause.is_none() || matches!(state, RouteState::Closed | RouteState::Paused);
     let affects_visitors = |check| !facts.has_zero_share || !matches!(check, Some(Check::Instances | Check::Errors));
-    let worst = verdicts.iter().filter(|it| counts(it.state) && affects_visitors(it.check)).min_by_key(|it| it.state);
+    // A standby is often a page that apologises with 503. The outage of `to` is then the thing to fix.
+    let is_of_standby = |check| facts.is_on_standby() && check == Some(Check::Errors);
+
+    let relevant = verdicts.iter().filter(|it| counts(it.state) && affects_visitors(it.check));
+    let worst = relevant.filter(|it| !is_of_standby(it.check)).min_by_key(|it| it.state);
     let verdict = worst.cloned().unwrap_or_else(|| with_deployment_note(causes::without_problem(&facts), &facts));
 
     Status { facts, verdict, verdicts }

@@ -179,6 +179,8 @@ fn a_route_on_its_standby_is_degraded_but_not_ready() {
         (with(Standby::Ready, working(down_on(0))), "degraded", "it has an unhealthy instance", false),
         (with(Standby::Ready, working(down_on(1))), "degraded", "it is served by its standby, since it has no", true),
         (with(Standby::Ready, Facts { outage: outage(false), ..unvisited() }), "degraded", "it is served by its", true),
+        (with(Standby::Ready, with_failures(9, working(down_on(3)))), "degraded", "it is served by its standby", true),
+        (with(Standby::Ready, with_failed_checks(working(down_on(3)))), "degraded", "it is served by its", true),
         (with(Standby::Unused, working(down_on(3))), "down", "it has no healthy instance", false),
         (
             with(dead(), working(down_on(3))),
