@@ -6,6 +6,7 @@
 use std::net::{IpAddr, UdpSocket};
 
 use jiff::SignedDuration;
+use roo_proxy::ShellWord;
 
 use crate::engine::machines::{Machine, SwarmNode, SwarmService};
 use crate::engine::tls::Tls;
@@ -180,7 +181,7 @@ impl UnresponsiveNode {
         };
 
         let exclude = service.exclude(id);
-        let name = &service.name;
+        let name = ShellWord(&service.name);
         let without = if self.never_ran {
             format!("run `{exclude}`")
         } else if self.machine.is_scheduled {

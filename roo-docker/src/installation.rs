@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use roo_proxy::ShellWord;
 use serde_json::Value;
 
 use crate::engine::Engine;
@@ -63,8 +64,10 @@ async fn commands(engine: &Engine, address: Option<IpAddr>, data_dir: &str) -> O
         (None, Some(address)) => format!("the machine of the task at {address}"),
         (None, None) => "this machine".to_owned(),
     };
-    let program =
-        format!("docker exec $(docker ps -q --filter label=com.docker.swarm.service.name={service}) /usr/bin/roo");
+    let program = format!(
+        "docker exec $(docker ps -q --filter label=com.docker.swarm.service.name={}) /usr/bin/roo",
+        ShellWord(&service)
+    );
     let reset_steps = match node {
         Some(node) => reset_steps(&engine.swarm_service(&service).await, &node, &machine, &own, data_dir),
         None => format!("`{program} doctor` on {machine} prints the commands"),
@@ -77,6 +80,7 @@ fn reset_steps(service: &SwarmService, node: &str, machine: &str, container: &Va
     let mut mounts = container["Mounts"].as_array().into_iter().flatten();
     let volume = mounts.find(|mount| mount["Destination"] == data_dir).and_then(|mount| mount["Name"].as_str());
     let delete = volume.map_or(format!("empty the directory that is mounted at {data_dir}"), |volume| {
+        let volume = ShellWord(volume);
         format!("run `docker ps -aq --filter volume={volume} | xargs -r docker rm -f; docker volume rm {volume}`")
     });
     let (exclude, include) = (service.exclude(node), service.include(node));

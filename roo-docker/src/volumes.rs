@@ -1,5 +1,6 @@
 //! Finds data volumes of Roo that no container uses, as after a stack was deployed under another name.
 
+use roo_proxy::ShellWord;
 use serde_json::Value;
 
 use crate::engine::Engine;
@@ -43,16 +44,12 @@ pub async fn unused_volumes(host: Option<&str>, tls: Option<&Tls>, data_dir: &st
     Some(names.into_iter().map(|name| describe(name, &own, data_dir)).collect())
 }
 
-/// The name of a volume, if it holds data of Roo and can be written in a command.
+/// The name of a volume, if it holds data of Roo.
 fn data_volume_name(volume: &Value) -> Option<&str> {
-    let name = volume["Name"].as_str().filter(|name| is_shell_word(name))?;
+    let name = volume["Name"].as_str()?;
     // Up to 0.9.0, the manual restored a backup into `roo-restored`.
     let has_known_name = matches!(name, "roo-data" | "roo-restored") || name.ends_with("_roo-data");
     (has_known_name || volume["Labels"][DATA_LABEL].is_string()).then_some(name)
-}
-
-fn is_shell_word(text: &str) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
 fn mounts(container: &Value, volume: &str) -> bool {
@@ -66,14 +63,16 @@ fn is_former_task(listed: &Value, own: &Value) -> bool {
 }
 
 fn describe(name: &str, own: &Value, data_dir: &str) -> UnusedVolume {
-    let use_steps = match own["Config"]["Labels"][STACK_LABEL].as_str().filter(|stack| is_shell_word(stack)) {
+    let volume = ShellWord(name);
+    let use_steps = match own["Config"]["Labels"][STACK_LABEL].as_str().map(ShellWord) {
         Some(stack) => format!(
-            "run `docker stack rm {stack}` on a manager, and from then on deploy with `ROO_VOLUME={name} docker stack \
+            "run `docker stack rm {stack}` on a manager, and from then on deploy with `ROO_VOLUME={volume} docker stack \
              deploy -c roo-docker-compose.yml {stack}` and your usual settings"
         ),
         None => format!("create Roo's container again with the volume `{name}:{data_dir}`"),
     };
-    let remove_command = format!("docker ps -aq --filter volume={name} | xargs -r docker rm; docker volume rm {name}");
+    let remove_command =
+        format!("docker ps -aq --filter volume={volume} | xargs -r docker rm; docker volume rm {volume}");
     UnusedVolume { name: name.to_owned(), use_steps, remove_command }
 }
 
@@ -88,7 +87,7 @@ mod tests {
         for name in ["roo-data", "proxy_roo-data", "roo-restored"] {
             assert_eq!(data_volume_name(&json!({ "Name": name, "Labels": null })), Some(name));
         }
-        for name in ["roo_roo-backups", "kangaroo-data", "a;b_roo-data"] {
+        for name in ["roo_roo-backups", "kangaroo-data"] {
             assert_eq!(data_volume_name(&json!({ "Name": name })), None);
         }
         assert_eq!(data_volume_name(&json!({ "Name": "mine", "Labels": { DATA_LABEL: "true" } })), Some("mine"));

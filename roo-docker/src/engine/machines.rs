@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
+use roo_proxy::ShellWord;
 use serde_json::Value;
 
 use super::model::task::Listed;
@@ -131,16 +132,22 @@ impl SwarmService {
     /// The command that takes a node out of the placement. It prefers a label: an update of the service restarts all tasks.
     pub(crate) fn exclude(&self, node: &str) -> String {
         match &self.label {
-            Some((key, _)) => format!("docker node update --label-rm {key} {node}"),
-            None => format!("docker service update --detach --constraint-add 'node.id!={node}' {}", self.name),
+            Some((key, _)) => format!("docker node update --label-rm {} {node}", ShellWord(key)),
+            None => {
+                format!("docker service update --detach --constraint-add 'node.id!={node}' {}", ShellWord(&self.name))
+            }
         }
     }
 
     /// The command that undoes [`exclude`](Self::exclude).
     pub(crate) fn include(&self, node: &str) -> String {
         match &self.label {
-            Some((key, value)) => format!("docker node update --label-add {key}={value} {node}"),
-            None => format!("docker service update --detach --constraint-rm 'node.id!={node}' {}", self.name),
+            Some((key, value)) => {
+                format!("docker node update --label-add {}={} {node}", ShellWord(key), ShellWord(value))
+            }
+            None => {
+                format!("docker service update --detach --constraint-rm 'node.id!={node}' {}", ShellWord(&self.name))
+            }
         }
     }
 }

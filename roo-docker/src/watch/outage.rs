@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use roo_proxy::ShellWord;
 use tokio::time::Instant;
 
 use crate::engine::model::task::Listed;
@@ -207,7 +208,7 @@ pub(super) fn task_error(text: &str) -> String {
 }
 
 fn no_replicas(service: &str) -> Diagnosis {
-    let fix = format!("start it with `docker service scale {service}=1`");
+    let fix = format!("start it with `docker service scale {}=1`", ShellWord(service));
     Diagnosis::new(OutageCause::NoReplicas, "it is scaled to 0 replicas", Some(fix))
 }
 
@@ -220,19 +221,27 @@ fn failure(service: &str, tasks: &[&Listed]) -> Option<Diagnosis> {
     let (cause, what, fix) = if error.is_empty() {
         return (status.state == "complete").then(|| {
             let what = if has_exited(tasks) { FINAL_EXIT } else { "its task exited with status 0" };
-            Diagnosis::new(OutageCause::TaskFailed, what, Some(format!("see `docker service logs {service}`")))
+            Diagnosis::new(
+                OutageCause::TaskFailed,
+                what,
+                Some(format!("see `docker service logs {}`", ShellWord(service))),
+            )
         });
     } else if IMAGE_ERRORS.iter().any(|text| lower.contains(text)) {
         let fix = "check the image name, push the image, or deploy with --with-registry-auth".to_owned();
         (OutageCause::ImageMissing, "its image is missing", fix)
     } else if lower.contains("unhealthy") {
-        let fix = format!("check the health check command and `docker service logs {service}`");
+        let fix = format!("check the health check command and `docker service logs {}`", ShellWord(service));
         (OutageCause::Unhealthy, "its tasks fail their health check", fix)
     } else if status.state == "pending" {
         let fix = "check its placement constraints, published ports and resource reservations".to_owned();
         (OutageCause::NotScheduled, "no node can run its tasks", fix)
     } else {
-        (OutageCause::TaskFailed, "its tasks fail", format!("see `docker service ps --no-trunc {service}`"))
+        (
+            OutageCause::TaskFailed,
+            "its tasks fail",
+            format!("see `docker service ps --no-trunc {}`", ShellWord(service)),
+        )
     };
     Some(Diagnosis::new(cause, format!("{what} (Swarm reports: {error})"), Some(fix)))
 }

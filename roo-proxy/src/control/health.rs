@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::Control;
 use super::explain::renewed;
 use super::inspect::{UpstreamView, upstream};
+use crate::codec::shell_word::ShellWord;
 use crate::route::destination::DestinationHost;
 use crate::route::key::RuleKey;
 use crate::router::Entry;
@@ -89,7 +90,9 @@ impl Control {
         let missing_files = |entry: &Entry| {
             let files = entry.route.files().filter(|files| !self.has_files(files))?;
             Some(match files.site() {
-                Some(name) => (format!("the site {name} is not published"), format!("`roo site publish {name} DIR`")),
+                Some(name) => {
+                    (format!("the site {name} is not published"), format!("`roo site publish {} DIR`", ShellWord(name)))
+                }
                 None => (format!("{files} is not below --file-roots"), "add the directory to --file-roots".to_owned()),
             })
         };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roo_kv::PutOptions;
+use roo_proxy::ShellWord;
 
 use super::demo::Demo;
 use super::node::{Before, Node};
@@ -68,7 +69,7 @@ fn greet(node: &Node, root: Option<&Path>, demo: SocketAddr, api_scheme: &str) {
         println!("\nTry it:\n");
         println!(
             "  curl --cacert {} --resolve {HOST}:{}:{} https://{HOST}:{}/\n",
-            root.display(),
+            ShellWord(root.display()),
             https.port(),
             https.ip(),
             https.port(),

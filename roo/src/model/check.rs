@@ -6,6 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use roo_proxy::ShellWord;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -182,13 +183,9 @@ impl Check {
     }
 }
 
-/// The command that accepts a finding. The ID is quoted if a shell would change it, as with a wildcard host.
+/// The command that accepts a finding.
 pub(crate) fn accept_command(id: &str) -> String {
-    if id.chars().all(|character| character.is_ascii_alphanumeric() || ".:/-_".contains(character)) {
-        format!("roo doctor accept {id}")
-    } else {
-        format!("roo doctor accept '{}'", id.replace('\'', r"'\''"))
-    }
+    format!("roo doctor accept {}", ShellWord(id))
 }
 
 impl fmt::Display for Check {

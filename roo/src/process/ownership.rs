@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use roo_proxy::ShellWord;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
@@ -32,14 +33,14 @@ fn is_foreign(path: &Path) -> bool {
 fn chown_command(directory: &Path, mounts: &str) -> String {
     // Root runs the command in another working directory.
     let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
-    let quoted = directory.display().to_string().replace('\'', r"'\''");
+    let quoted = ShellWord(directory.display());
     let owner = format!("{}:{}", geteuid().as_raw(), getegid().as_raw());
-    let chown = format!("chown -R {owner} '{quoted}'");
+    let chown = format!("chown -R {owner} {quoted}");
 
     // Roo's image has no `chown`. A volume's name still works once the container is removed.
     let Some(id) = container_id(mounts) else { return chown };
     match volume_at(&directory, mounts) {
-        Some(volume) => format!("docker run --rm --volume '{volume}:{quoted}' busybox {chown}"),
+        Some(volume) => format!("docker run --rm --volume {}:{quoted} busybox {chown}", ShellWord(volume)),
         // The path of a bind mount on the host is unknown here.
         None => format!(
             "docker run --rm --volumes-from {id} busybox {chown} # if the container is gone: chown -R {owner} HOST_DIRECTORY"
@@ -85,7 +86,7 @@ mod tests {
         );
 
         for (directory, mounts, start) in [
-            ("/data", &*mounts, "docker run --rm --volume 'roo-data:/data' busybox chown -R "),
+            ("/data", &*mounts, "docker run --rm --volume roo-data:/data busybox chown -R "),
             ("/bound", &*mounts, "docker run --rm --volumes-from aaaaaaaaaaaa busybox chown -R "),
             ("/data", "", "chown -R "),
         ] {

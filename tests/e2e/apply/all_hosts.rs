@@ -150,9 +150,9 @@ async fn no_write_leaves_a_policy_with_hosts_but_no_settings() -> Result<()> {
     roo.run("route add a.test:http --respond a", 0).await?;
     roo.run(&format!("policy add login --hosts * --except b.test --basic-auth {ANN}"), 0).await?;
     let before = revisions(&node).await?;
-    let keeping = "policy set login 'except=b.test,a.test/hook'";
+    let keeping = "policy set login except=b.test,a.test/hook";
     contains(&roo.run("policy add login --except a.test/hook", 2).await?, &[keeping])?;
-    contains(&roo.run("policy add login --hosts a.test", 2).await?, &["roo policy set login 'hosts=a.test'"])?;
+    contains(&roo.run("policy add login --hosts a.test", 2).await?, &["roo policy set login hosts=a.test"])?;
     let file = "policies: {login: {hosts: '*'}}";
     for refusal in [
         roo.run("policy unset login auth --yes", 2).await?,

@@ -93,7 +93,7 @@ async fn the_backup_directory_of_another_user_is_reported_with_a_fix_that_works(
     let node = start.under(AS_USER.split(' ').map(str::to_owned)).spawn().await?;
     wait_for_output(&node.process, "the backup failed").await?;
 
-    let fix = format!("chown -R 1000:1000 '{}'", backups.display());
+    let fix = format!("chown -R 1000:1000 {}", backups.display());
     ensure!(node.process.output().contains(&fix), "{}", node.process.output());
     ensure!(Command::new("sh").args(["-c", &fix]).status().await?.success());
     wait_for_output(&node.process, "wrote a backup").await

@@ -91,7 +91,7 @@ async fn failing_expiring_and_expired_certificates_are_listed() -> Result<()> {
     // If another name met the outage first, this one waits for the CA.
     let causes = ["new.example failed".to_owned(), format!("{unreachable_ca} has failed")];
     ensure!(causes.iter().any(|cause| advice.contains(cause)), "{advice}");
-    ensure!(advice.contains("roo cert renew 'new.example'"), "{advice}");
+    ensure!(advice.contains("roo cert renew new.example`"), "{advice}");
     Ok(())
 }
 

@@ -43,3 +43,24 @@ async fn a_pause_covers_its_rules_outlasts_writes_and_restarts_and_may_hold_requ
     ensure!(held.await?.text() == "hello" && read(&node.api, "pauses").await? == json!([]));
     Ok(())
 }
+
+#[tokio::test]
+async fn the_printed_resume_command_quotes_a_rule_that_a_shell_would_change() -> Result<()> {
+    let context = Context::new();
+    let node = start(&Start::new(&context, "node").secret()?).await?;
+
+    for (rule, quoted) in [
+        ("a.test:http/;beta", "'a.test:http/;beta'"),
+        ("a.test:http/l'hotel/", r"'a.test:http/l'\''hotel/'"),
+        ("a.test:http/$(id)/", "'a.test:http/$(id)/'"),
+    ] {
+        roo(&node, &format!("route add {rule} --respond hello --match-method GET"), 0).await?;
+        roo(&node, &format!("route pause {rule}"), 0).await?;
+
+        let command = format!("`roo route resume {quoted}`");
+        contains(&roo(&node, &format!("route show {rule}"), 0).await?, &[&command])?;
+        let attention = read(&node.api, "attention").await?;
+        ensure!(attention.to_string().contains(json!(command).to_string().trim_matches('"')), "{attention}");
+    }
+    Ok(())
+}

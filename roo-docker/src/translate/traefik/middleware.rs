@@ -1,5 +1,6 @@
 //! Translates middlewares. One that may restrict access and cannot be translated closes its router.
 
+use roo_proxy::ShellWord;
 use serde_json::json;
 
 use super::declared::{All, Label, Options, duration};
@@ -133,13 +134,9 @@ fn oidc_command(name: &str, options: &Options<'_>) -> Option<String> {
         let is_it = |option: &str| ends.iter().any(|end| option.replace(['.', '_', '-'], "").ends_with(end));
         options.0.iter().find(|(option, _)| is_it(option)).map(|(_, label)| label.value)
     };
-    let word = |text: &str| match text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/@".contains(c)) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    };
     let keycloak = || Some(format!("{}/realms/{}", find(&["keycloakurl"])?.trim_end_matches('/'), find(&["realm"])?));
     let issuer = find(&["providerurl", "issuer", "issuerurl"]).map(str::to_owned).or_else(keycloak)?;
-    let [name, issuer, client] = [name, &issuer, find(&["clientid"])?].map(word);
+    let [name, issuer, client] = [name, &issuer, find(&["clientid"])?].map(ShellWord);
     Some(format!(
         ": `roo policy add {name} --oidc-issuer {issuer} --oidc-client-id {client} --oidc-client-secret SECRET \
          --oidc-allow-groups GROUP`, with the users that the plugin admits"

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::codec::shell_word::ShellWord;
 use crate::parse::shortened;
 use crate::route::RouteError;
 use crate::route::destination::{Destination, DestinationHost};
@@ -163,7 +164,8 @@ fn is_bare_path(text: &str) -> bool {
 
 fn bare_path(text: &str) -> RouteError {
     let path = shortened(text).escape_debug().to_string();
-    let absolute = if path.starts_with('/') { &path } else { "/srv/www" };
+    let absolute = ShellWord(if path.starts_with('/') { &path } else { "/srv/www" });
+    let path = ShellWord(&path);
     invalid(
         text,
         &format!(

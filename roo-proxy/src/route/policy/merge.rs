@@ -2,6 +2,7 @@
 
 use super::named::timeouts;
 use super::{NamedPolicy, PolicyName, oidc};
+use crate::codec::shell_word::ShellWord;
 use crate::fields::{self, Field, Kind, Merge};
 use crate::route::networks::NetworkSet;
 use crate::route::parsed::Parsed;
@@ -12,7 +13,7 @@ use crate::route::{Route, RouteDocument};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MergeError {
     /// No policy has the name.
-    #[error("the policy {name} does not exist: add it with `roo policy add {name}`, or remove it from the route")]
+    #[error("the policy {name} does not exist: add it with `roo policy add {}`, or remove it from the route", ShellWord(.name))]
     Missing {
         /// The policy.
         name: PolicyName,
@@ -76,7 +77,7 @@ impl RouteDocument {
         let mut tree = self.settings_tree();
         for (name, policy) in policies {
             if let Some(reason) = &policy.settings().closed {
-                let fix = format!("write it again with `roo policy add {name}`, or remove it");
+                let fix = format!("write it again with `roo policy add {}`, or remove it", ShellWord(name));
                 return Err(format!("the policy {name} covers this host, but cannot be read ({reason}): {fix}"));
             }
             if tree["auth"].as_str().is_some() && policy.tree()["auth"].is_on() {

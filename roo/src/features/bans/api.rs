@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Op, OpResult, Txn};
-use roo_proxy::{BanCause, Control, IpNet};
+use roo_proxy::{BanCause, Control, IpNet, ShellWord};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -121,7 +121,7 @@ async fn add(
     let own = own_address(&api, &rights, network).map(|own| {
         format!(
             "the ban covers your own address {own}, on all routes and --dashboard-host; `roo ban rm {}` ends it",
-            network_text(network)
+            ShellWord(network_text(network))
         )
     });
 

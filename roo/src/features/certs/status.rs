@@ -16,7 +16,7 @@ use roo_acme::{
     Attempts, Authority, Facts, Inventory, Ledger, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes,
     choose_certificate, wildcard_above,
 };
-use roo_proxy::HostName;
+use roo_proxy::{HostName, ShellWord};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -257,8 +257,10 @@ impl CertificateBook {
             && let Some(wildcard) = wildcard_above(name).filter(|wildcard| self.is_wanted(wildcard))
             && vault.order_waits_for(&wildcard).await.is_some()
         {
-            standing.waits =
-                Some(format!("waiting for the certificate of {wildcard}; `roo cert renew {name}` orders its own"));
+            standing.waits = Some(format!(
+                "waiting for the certificate of {wildcard}; `roo cert renew {}` orders its own",
+                ShellWord(name)
+            ));
         }
         standing
     }

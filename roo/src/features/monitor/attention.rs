@@ -7,6 +7,7 @@ use std::path::Path;
 use roo_acme::Authority;
 use roo_docker::{Outage, OutageCause};
 use roo_kv::{Key, Phase, Status, Store};
+use roo_proxy::ShellWord;
 
 use super::accepted::Acceptances;
 use super::calls::{self, Node, NodeResponses};
@@ -272,9 +273,8 @@ async fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
     for (target, pause) in state.pauses.iter() {
         if state.under(&target.prefix()).any(|(key, _)| selection.includes(rule_in(key))) {
             let message = format!("{target} is paused since {}", pause.since);
-            findings.push(
-                Finding::new(Check::Pause, Warning, message, format!("`roo route resume '{target}'`")).about(target),
-            );
+            let fix = format!("`roo route resume {}`", ShellWord(target));
+            findings.push(Finding::new(Check::Pause, Warning, message, fix).about(target));
         }
     }
     findings

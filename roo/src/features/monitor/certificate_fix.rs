@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use roo_acme::{Attempts, Challenge, OrderErrorKind as Kind};
+use roo_proxy::ShellWord;
 
 pub(super) fn of(name: &str, attempts: Option<&Attempts>) -> String {
-    let show = format!("`roo cert show '{name}'` has the details");
-    let renew = format!("`roo cert renew '{name}'` orders it at once");
+    let show = format!("`roo cert show {}` has the details", ShellWord(name));
+    let renew = format!("`roo cert renew {}` orders it at once", ShellWord(name));
 
     let errors = attempts.map_or(&[][..], |attempts| &attempts.error_kinds);
     let addresses = attempts.map(Attempts::addresses).unwrap_or_default();

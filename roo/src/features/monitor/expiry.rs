@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use roo_proxy::RuleKey;
+use roo_proxy::{RuleKey, ShellWord};
 
 use super::Monitor;
 use super::finding::{Finding, Severity};
@@ -79,7 +79,7 @@ impl Item {
             Kind::Certificate => return None,
             Kind::ClientCertificate => (
                 format!("the upstream client certificate {name}"),
-                format!("replace it with `roo cert client add {name} --cert FILE --key FILE`"),
+                format!("replace it with `roo cert client add {} --cert FILE --key FILE`", ShellWord(name)),
             ),
             Kind::ClientCa(ca) => (
                 format!("the client CA {ca:?} of route {name}"),
@@ -97,7 +97,7 @@ impl Item {
             ),
             Kind::Token => (
                 format!("the token {name}"),
-                format!("give its users a new one from `roo token add`, then run `roo token rm {name}`"),
+                format!("give its users a new one from `roo token add`, then run `roo token rm {}`", ShellWord(name)),
             ),
         };
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roo_kv::{Key, Revision, Store};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{HostName, InheritanceEffect, RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{HostName, InheritanceEffect, RouteDocument, RouteTable, RuleKey, ShellWord};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
@@ -127,7 +127,8 @@ impl State {
     ) -> Vec<String> {
         let closed = self.closed_warning(rule);
         let pause = self.pauses.of(rule).filter(|_| self.table.rule(rule).is_some());
-        let paused = pause.map(|(target, _)| format!("route {rule} is paused; `roo route resume {target}` ends that"));
+        let paused = pause
+            .map(|(target, _)| format!("route {rule} is paused; `roo route resume {}` ends that", ShellWord(target)));
         let own = keys::rule(rule);
         let found = of_host.iter().filter(|it| it.is_shown(|key| *key == own || shown(key)) && !self.is_accepted(it));
         let literals = self.table.document(rule).map(|route| {

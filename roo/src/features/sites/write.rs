@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roo_kv::{Compare, Expect, Op, ReadLevel, Revision, Store, TXN_OPS_MAX, Test, Txn};
+use roo_proxy::ShellWord;
 use roo_proxy::files::SiteName;
 
 use super::SiteError;
@@ -131,8 +132,11 @@ impl Publish<'_> {
         let has_index = |manifest: &Manifest| manifest.files.contains_key("index.html");
         let replaced = entries.read_record(self.name).ok()?.filter(|_| !has_index(self.manifest))?.current;
         entries.manifest_in(&replaced.manifest).filter(has_index)?;
-        let undo =
-            if self.keeps_previous { format!(", or run `roo site rollback {}`", self.name) } else { String::new() };
+        let undo = if self.keeps_previous {
+            format!(", or run `roo site rollback {}`", ShellWord(self.name))
+        } else {
+            String::new()
+        };
         Some(format!("the site has lost its index.html: publish the directory that holds it{undo}"))
     }
 

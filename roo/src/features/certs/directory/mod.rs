@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use roo_acme::{Certificate, Inventory, Managed};
 use roo_kv::{ReadLevel, Store};
+use roo_proxy::ShellWord;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -152,7 +153,8 @@ impl Importer {
             let stored = entry.as_ref().map(|entry| self.vault.open_certificate(&name, &entry.value)).transpose();
             let stored = stored.map_err(|error| {
                 NotImported::store(format!(
-                    "cannot read the stored certificate ({error}); `roo cert rm '{name}'` removes it"
+                    "cannot read the stored certificate ({error}); `roo cert rm {}` removes it",
+                    ShellWord(&name)
                 ))
             })?;
             if stored.is_none_or(|stored| is_better(&name, &certificate, &stored)) {

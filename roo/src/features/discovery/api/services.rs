@@ -10,6 +10,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use roo_discovery::registry::Snapshot;
 use roo_discovery::{Catalog, Instance, InstanceId, NodeName, RECORD_BYTES_MAX, ServiceName, Source};
+use roo_proxy::ShellWord;
 use serde::Deserialize;
 
 use super::Shared;
@@ -212,7 +213,7 @@ fn ttl_text(ttl: Duration) -> String {
 
 fn unknown(service: &ServiceName, id: &InstanceId) -> ApiError {
     ApiError::not_found(format!("the service `{service}` has no instance `{id}`"))
-        .hint(format!("`roo service ls {service}` lists its instances"))
+        .hint(format!("`roo service ls {}` lists its instances", ShellWord(service)))
 }
 
 /// Why an instance cannot be changed. The catalog also lists those from hosts' labels and from other registries.

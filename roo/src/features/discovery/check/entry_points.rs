@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use roo_docker::{DefaultRule, EntryPoints, Problem, Service, Severity, TRAEFIK_CLIENT_ADDRESS, Transports};
+use roo_proxy::ShellWord;
 use serde_json::Value;
 
 use super::ports::Port;
@@ -133,10 +134,10 @@ impl Traefik {
         let items: Vec<String> = self.entry_points.iter().filter_map(item).collect();
         // Entry points that are in a file which was not read may have middlewares.
         let list = if items.is_empty() { "none".to_owned() } else { items.join(",") };
-        let list = (!self.entry_points.is_empty()).then(|| format!("--traefik-entrypoints {list}"));
+        let list = (!self.entry_points.is_empty()).then(|| format!("--traefik-entrypoints {}", ShellWord(list)));
         let exposed = (self.is_exposed_by_default == Some(true)).then(|| "--traefik-exposed-by-default".to_owned());
         let rule = self.default_rule.as_ref().filter(|rule| rule.parse::<DefaultRule>().is_ok());
-        let rule = rule.map(|rule| format!("--traefik-default-rule '{}'", rule.replace('\'', r"'\''")));
+        let rule = rule.map(|rule| format!("--traefik-default-rule {}", ShellWord(rule)));
         let flags: Vec<String> = [list, exposed, rule, self.transport_flag()].into_iter().flatten().collect();
         (!flags.is_empty()).then(|| flags.join(" "))
     }

@@ -25,6 +25,7 @@ use roo_docker::{
     DefaultRule, Description, EntryPoints, LabelRoute, LabelSources, Problem, Service, SettingValue, Severity,
     Snapshot, Transports, look_at_images,
 };
+use roo_proxy::ShellWord;
 use serde_json::json;
 
 use self::compose::Project;
@@ -222,7 +223,7 @@ impl Report {
         }
         let policies = services.iter().flat_map(|service| &service.routes).flat_map(policies_of);
         for name in policies.filter(|_| sources.traefik).collect::<BTreeSet<_>>() {
-            notes.push(format!("routes with the policy '{name}' answer 503 until it exists: roo policy add {name} …, or roo apply --from traefik FILE"));
+            notes.push(format!("routes with the policy '{name}' answer 503 until it exists: roo policy add {} …, or roo apply --from traefik FILE", ShellWord(&name)));
         }
 
         for project in &projects {

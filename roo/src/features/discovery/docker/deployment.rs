@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roo_docker::{Exposed, Service, Severity, Snapshot, State, Update};
+use roo_proxy::ShellWord;
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
@@ -67,7 +68,8 @@ pub(super) fn failed_update(service: &Service, deployments: &roo_docker::Deploym
 impl FailedUpdate {
     pub(crate) fn problem(&self) -> Problem {
         let service = &self.service;
-        let back = (self.state == "paused").then(|| format!(", or run `docker service rollback {service}`"));
+        let back =
+            (self.state == "paused").then(|| format!(", or run `docker service rollback {}`", ShellWord(service)));
         Problem {
             cause: format!("service {service}: {}", self.message),
             fix: redeploy(service) + &back.unwrap_or_default(),
@@ -76,6 +78,7 @@ impl FailedUpdate {
 }
 
 fn redeploy(service: &str) -> String {
+    let service = ShellWord(service);
     format!("read `docker service ps --no-trunc {service}` and `docker service logs {service}`, then deploy again")
 }
 

@@ -1,7 +1,7 @@
 //! The difference between what the labels say and what the store says. Pure.
 
 use roo_docker::Snapshot;
-use roo_proxy::RouteDocument;
+use roo_proxy::{RouteDocument, ShellWord};
 use tokio::sync::watch;
 
 use super::change::Change;
@@ -59,7 +59,7 @@ pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag
                 conflicts.push(conflict.with_fix("remove the label from one of the two"));
             }
             Some(Ok((_, present))) if service_of(present).is_none() && !is_vacant => {
-                let fix = format!("remove it with `roo route rm '{}'` to use the label", desired.rule);
+                let fix = format!("remove it with `roo route rm {}` to use the label", ShellWord(&desired.rule));
                 conflicts.push(desired.conflict("a manual route already has this origin").lost().with_fix(fix));
             }
             // Perhaps a newer node understands it.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use roo_discovery::Instance;
 use roo_docker::{Diagnosis, Outage, OutageCause, Snapshot, State};
 use roo_kv::{ReadLevel, Scan, Store};
-use roo_proxy::Origin;
+use roo_proxy::{Origin, ShellWord};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -204,13 +204,13 @@ pub(crate) fn outage_problem(outage: &Outage, diagnosis: Option<&Diagnosis>, is_
         }
         (OutageCause::NoSharedNetwork, false) => {
             format!(
-                "attach {service} and Roo to one network: `docker service update --network-add NETWORK {service}`; {PUBLISHES}"
+                "attach {service} and Roo to one network: `docker service update --network-add NETWORK {}`; {PUBLISHES}", ShellWord(service)
             )
         }
         (_, true) => {
             "`docker ps --all` shows the state of its containers, and `docker logs CONTAINER` their errors".to_owned()
         }
-        (_, false) => format!("`docker service ps --no-trunc {service}` shows its tasks and their errors"),
+        (_, false) => format!("`docker service ps --no-trunc {}` shows its tasks and their errors", ShellWord(service)),
     });
     Problem { cause: format!("service {service}: {}", diagnosis.map_or(&outage.message, |it| &it.cause)), fix }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{KinError, Publication};
-use roo_proxy::LogThrottle;
+use roo_proxy::{LogThrottle, ShellWord};
 
 use crate::features::monitor::Monitor;
 use crate::features::monitor::finding::{Finding, Severity};
@@ -164,6 +164,6 @@ fn publish_fix(publication: &Publication, listener: &str, public_port: u16, port
     format!(
         "run `docker service update --publish-add published={public_port},target={port},protocol={protocol},mode=host {}`, \
          and {lasting}",
-        publication.service()
+        ShellWord(publication.service())
     )
 }

@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use roo_kv::{Key, Op, ReadLevel, Scan, Txn};
+use roo_proxy::ShellWord;
 use serde_json::json;
 
 use super::Shared;
@@ -71,8 +72,9 @@ pub(crate) async fn resume(
     let (ended, others): (Vec<(Key, Target)>, Vec<_>) = stored.partition(|(_, paused)| target.includes(paused));
 
     let wider = others.iter().filter(|(_, paused)| paused.includes(&target));
-    let warnings: Vec<String> =
-        wider.map(|(_, paused)| format!("all of {paused} is paused; `roo route resume {paused}` ends that")).collect();
+    let warnings: Vec<String> = wider
+        .map(|(_, paused)| format!("all of {paused} is paused; `roo route resume {}` ends that", ShellWord(paused)))
+        .collect();
     let Some((first, _)) = ended.first() else {
         let hint = "a route with `maintenance` in its document or labels is resumed by removing that setting";
         return Err(ApiError::not_found(format!("{target} has no pause of its own"))

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, ReadLevel, Revision};
-use roo_proxy::{Control, RouteDocument, RouteTable, RuleKey, fields};
+use roo_proxy::{Control, RouteDocument, RouteTable, RuleKey, ShellWord, fields};
 
 use super::RoutesApi;
 use super::policies::NewUsers;
@@ -188,7 +188,7 @@ pub(crate) async fn files_warning(control: &Control, rule: &RuleKey, route: Opti
         return Some(format!("route {rule} cannot read its files on this node, since {cause}; {fix}"));
     };
     let why = match files.site() {
-        Some(name) => format!("until the site is published: `roo site publish {name} DIR`"),
+        Some(name) => format!("until the site is published: `roo site publish {} DIR`", ShellWord(name)),
         None => format!("on this node, since {files} is not below its --file-roots: add the directory there"),
     };
     Some(format!("route {rule} answers 503 {why}"))

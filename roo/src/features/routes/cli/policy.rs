@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Subcommand;
 use http::{Method, StatusCode};
+use roo_proxy::ShellWord;
 use roo_proxy::fields;
 use serde_json::Value;
 
@@ -171,10 +172,12 @@ fn refuse_only_hosts(name: &str, given: &Fields, stored: &Value) -> Result<(), F
         let kept = stored[field].as_array().filter(|_| field == "except").into_iter().flatten();
         let added = items.as_array().map_or(std::slice::from_ref(items), Vec::as_slice);
         let all = kept.filter(|item| !added.contains(item)).chain(added).filter_map(Value::as_str);
-        format!(" '{field}={}'", Vec::from_iter(all).join(","))
+        let edit = format!("{field}={}", Vec::from_iter(all).join(","));
+        format!(" {}", ShellWord(edit))
     });
     Err(Failure::Usage(format!(
-        "this would remove all settings of the policy `{name}`; to keep them, run `roo policy set {name}{}`",
+        "this would remove all settings of the policy `{name}`; to keep them, run `roo policy set {}{}`",
+        ShellWord(name),
         String::from_iter(edits)
     )))
 }

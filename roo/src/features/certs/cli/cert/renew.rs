@@ -7,6 +7,7 @@ use clap::Args;
 use clap::builder::PossibleValue;
 use http::Method;
 use jiff::{SignedDuration, Timestamp};
+use roo_proxy::ShellWord;
 use serde_json::json;
 
 use super::{ClientArgs, Failure, Response, details, output, path, response};
@@ -149,8 +150,9 @@ async fn wait(
     let result = tokio::time::timeout(Duration::from_secs(client.timeout), polling).await;
     result.unwrap_or_else(|_| {
         Err(Failure::Failed(format!(
-            "not done within {} s, but the request is still pending{note}; `roo cert show {name}` shows its progress",
-            client.timeout
+            "not done within {} s, but the request is still pending{note}; `roo cert show {}` shows its progress",
+            client.timeout,
+            ShellWord(name)
         )))
     })
 }

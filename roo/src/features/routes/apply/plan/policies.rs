@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use roo_kv::{Key, Revision};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, fields};
+use roo_proxy::{RouteDocument, ShellWord, fields};
 use serde_json::Value;
 
 use super::ownership::Action;
@@ -79,7 +79,8 @@ impl Planner<'_> {
             self.check_hosts(name)?;
             self.after.state.table.remove_policy(name);
             if users.total(name) > 0 {
-                let message = format!("it would be pruned, but routes use it; `roo policy show {name}` lists them");
+                let message =
+                    format!("it would be pruned, but routes use it; `roo policy show {}` lists them", ShellWord(name));
                 self.draft.conflicts.push(EntryProblem::new(Policy, name.as_str(), message));
             }
 
