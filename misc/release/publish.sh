@@ -32,7 +32,7 @@ docker manifest push "${options[@]}" --purge "$image"
 notes="The image for amd64 and arm64 is \`$image\`. The attached \`compose.yaml\` and \`roo-docker-compose.yml\` use it.
 
 - [Which file to download]($source/docs/reference/packaging.md#release-files)
-- [What to do before you upgrade]($source/docs/reference/releases.md)"
+- [What to do before you upgrade]($source/CHANGELOG.md)"
 
 # The release stays a draft until it has all its files.
 gh release view "v$version" >/dev/null 2>&1 || gh release create "v$version" --draft --verify-tag --title "Roo $version" --notes "$notes"

@@ -11,7 +11,7 @@ trap 'rm -rf "$book"' EXIT
 outline() {
   printf '%s\n' README.md docs/README.md
   grep -oP '^#\K# .*|\]\(\K\w[^):#]*\.md' docs/README.md | sed '/^#/!s|^|docs/|'
-  printf '%s\n' {ARCHITECTURE,BENCHMARKS,CONTRIBUTING,SECURITY}.md {misc,tests,tests/fixtures}/README.md
+  printf '%s\n' {ARCHITECTURE,BENCHMARKS,CHANGELOG,CONTRIBUTING,SECURITY}.md {misc,tests,tests/fixtures}/README.md
 }
 
 # mdBook's table of contents, which may list a page only once.

@@ -24,7 +24,7 @@ fn the_index_links_to_every_page() -> Result<()> {
 fn every_link_resolves() -> Result<()> {
     let mut all = pages()?;
     all.extend(["ARCHITECTURE.md", "BENCHMARKS.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned));
-    all.extend(["misc/README.md", "tests/README.md"].map(str::to_owned));
+    all.extend(["CHANGELOG.md", "misc/README.md", "tests/README.md"].map(str::to_owned));
     let mut broken = Vec::new();
     for page in &all {
         let folder = page.rsplit_once('/').map_or(".", |(folder, _)| folder);

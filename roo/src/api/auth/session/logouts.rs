@@ -103,9 +103,8 @@ mod tests {
     use super::*;
 
     fn expiring(expires: i64) -> Session {
-        let mut session = Session::new("token");
-        session.expires = expires;
-        session
+        let id = format!("{:016x}", fastrand::u64(..));
+        Session { id, expires, token: "token".to_owned(), secret: String::new(), user: None }
     }
 
     #[test]
