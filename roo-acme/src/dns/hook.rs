@@ -93,13 +93,14 @@ impl Drop for Group {
     }
 }
 
-/// The first bytes of a pipe; the rest is read and forgotten.
+/// The last bytes of a pipe, because a traceback ends with its cause.
 async fn said(pipe: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
     let mut bytes = Vec::new();
     if let Some(mut pipe) = pipe {
         // A pipe that breaks has ended.
-        let _ = (&mut pipe).take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes).await;
-        let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
+        while let Ok(1..) = pipe.read_buf(&mut bytes).await {
+            bytes.drain(..bytes.len().saturating_sub(OUTPUT_BYTES_MAX));
+        }
     }
     bytes
 }
@@ -111,7 +112,7 @@ fn one_line(bytes: &[u8]) -> String {
 }
 
 /// Of each pipe.
-const OUTPUT_BYTES_MAX: u64 = 512;
+const OUTPUT_BYTES_MAX: usize = 512;
 
 /// How often, and how far apart, a program is tried that is being written.
 const BUSY_TRIES: u32 = 20;
@@ -157,9 +158,9 @@ mod tests {
         let error = hook(dir.path(), script, LONG).run("cleanup", "shop.example", &record()).await.unwrap_err();
         let text = error.to_string();
         assert!(text.contains("cleanup: exit status: 3") && text.contains("the zone is locked"), "{text}");
-        let script = "head -c 1000000 /dev/zero | tr '\\0' x; exit 3";
+        let script = "head -c 1000000 /dev/zero | tr '\\0' x; echo ' 401'; exit 3";
         let error = hook(dir.path(), script, LONG).run("cleanup", "shop.example", &record()).await.unwrap_err();
-        assert!(error.to_string().len() < 1000);
+        assert!(error.to_string().len() < 1000 && error.to_string().ends_with("x 401"));
         let missing = DnsHook { program: dir.path().join("none"), timeout: LONG };
         assert!(missing.run("present", "shop.example", &record()).await.is_err());
     }

@@ -1,5 +1,6 @@
 //! What the DNS tells, as anybody sees it.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -166,6 +167,15 @@ impl Lookup {
             at = at.base_name();
         }
         Err(DnsError::Lookup { name: name.to_owned(), what: "the name servers", reason: "there are none".to_owned() })
+    }
+
+    /// The addresses of all [name servers](Self::name_servers) of `name`.
+    pub(crate) async fn name_server_addresses(&self, name: &str) -> Result<BTreeSet<IpAddr>, DnsError> {
+        let mut addresses = BTreeSet::new();
+        for server in self.name_servers(name).await? {
+            addresses.extend(self.addresses(&server).await?);
+        }
+        Ok(addresses)
     }
 
     /// The zone that holds `name`: the closest name, going up, that has an SOA record.

@@ -1,12 +1,16 @@
 //! Changes one value through the clients of `dns-update` 0.6, and works around their faults.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use dns_update::{DnsRecord as Value, DnsRecordType, DnsUpdater, Result};
 
 use super::Change;
 use crate::dns::DnsRecord;
 use crate::dns::addresses::Listing;
+
+/// The pauses between the attempts to restore values.
+const RESTORE_PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(3), Duration::from_secs(9)];
 
 /// The records of one type at one name.
 struct RecordSet<'a> {
@@ -41,14 +45,18 @@ pub(super) async fn apply(
     };
     let set = RecordSet { updater, zone, name: &record.name, kind: own.as_type(), ttl };
 
-    let mut others = if may_overwrite_set(updater) { set.list().await? } else { Vec::new() };
+    let mut others = if may_overwrite_set(updater) { set.list_confirmed().await? } else { Vec::new() };
     others.retain(|value| *value != own);
 
-    match change {
-        Change::Add => set.add(vec![own]).await?,
-        Change::Remove => set.remove(own).await?,
+    let changed = match change {
+        Change::Add => set.add(vec![own]).await,
+        Change::Remove => set.remove(own).await,
+    };
+    // A write that has failed may still have been applied.
+    if !others.is_empty() {
+        set.restore(&others).await?;
     }
-    set.restore(others).await
+    changed
 }
 
 /// These clients read a record set, and write it back whole. They take a gateway's 404, or an empty response, for an empty
@@ -71,6 +79,12 @@ impl RecordSet<'_> {
         self.updater.list_rrset(self.name, self.kind, self.zone).await
     }
 
+    /// An empty set may be a gateway's error, so it is read a second time.
+    async fn list_confirmed(&self) -> Result<Vec<Value>> {
+        let values = self.list().await?;
+        if values.is_empty() { self.list().await } else { Ok(values) }
+    }
+
     async fn add(&self, values: Vec<Value>) -> Result<()> {
         self.updater.add_to_rrset(self.name, self.kind, self.ttl, values, self.zone).await
     }
@@ -88,8 +102,8 @@ impl RecordSet<'_> {
                 self.remove_at(self.name, vec![own.clone()]).await?;
                 self.remove_at(&format!("{}.{}", self.name, self.zone), vec![own]).await
             }
-            // The clients also compare fields that the provider fills in itself, such as the priority.
-            (DnsUpdater::Bunny(_) | DnsUpdater::Netcup(_), _) => {
+            // The client also compares the priority, which the provider fills in itself. It replaces a set in one call.
+            (DnsUpdater::Netcup(_), _) => {
                 self.remove_at(self.name, vec![own.clone()]).await?;
                 self.replace_without(&own).await
             }
@@ -110,12 +124,27 @@ impl RecordSet<'_> {
         self.updater.set_rrset(self.name, self.kind, self.ttl, others, self.zone).await
     }
 
-    /// Adds those of `values` that the set no longer has.
-    async fn restore(&self, mut values: Vec<Value>) -> Result<()> {
-        if values.is_empty() {
-            return Ok(());
+    /// Adds those of `values` that the set no longer has. Only Roo still knows them, so it tries several times.
+    async fn restore(&self, values: &[Value]) -> Result<()> {
+        for pause in RESTORE_PAUSES {
+            if self.add_missing(values.to_vec()).await.is_ok() {
+                return Ok(());
+            }
+            tokio::time::sleep(pause).await;
         }
 
+        let restored = self.add_missing(values.to_vec()).await;
+        if restored.is_err() {
+            tracing::error!(
+                name = self.name,
+                ?values,
+                "the provider does not respond; check that it still has these values"
+            );
+        }
+        restored
+    }
+
+    async fn add_missing(&self, mut values: Vec<Value>) -> Result<()> {
         let present = self.list().await?;
         values.retain(|value| !present.contains(value));
         if values.is_empty() {

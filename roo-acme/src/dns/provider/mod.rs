@@ -3,6 +3,7 @@
 //! With Hetzner and Route 53, Roo waits up to 60 s for each change to finish.
 
 mod autodns;
+mod bunny;
 mod cloudflare;
 mod desec;
 mod failure;
@@ -90,7 +91,7 @@ impl DnsProvider {
         let (name, fault) = UNSUPPORTED.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
         Some(format!(
             "the DNS provider {name} is not supported, because its client {fault}. Make _acme-challenge a CNAME to a zone at \
-             a supported provider, or use acme-dns:URL, or hook:PROGRAM with a tool such as Lexicon"
+             a supported provider, or use acme-dns:URL, or hook:PROGRAM (docs/how-to/dns-providers.md#hook)"
         ))
     }
 
@@ -168,13 +169,14 @@ impl DnsProvider {
             found => found?,
         };
         let ttl = ttl.unwrap_or(if record.address().is_some() { self.address_ttl() } else { self.0.row.ttl });
-        self.in_zone_or_parent(zone, |zone| self.apply_in(config, zone, record, ttl, change).boxed()).await
+        self.in_zone_or_parent(config, zone, |zone| self.apply_in(config, zone, record, ttl, change).boxed()).await
     }
 
     /// Runs `call` with `zone`. If the account lacks that zone, tries its parents up to the registered domain: Bunny's name
     /// servers, for example, have an SOA record at every name, so each name looks like a zone.
     async fn in_zone_or_parent<'a, T>(
         &self,
+        config: &DnsConfig,
         zone: String,
         call: impl Fn(String) -> BoxFuture<'a, dns_update::Result<T>>,
     ) -> Result<T, DnsError> {
@@ -187,10 +189,19 @@ impl DnsProvider {
             };
 
             let has_parent = self.hosts_zones() && candidate.len() > registered.len();
-            match candidate.split_once('.') {
-                Some((_, parent)) if has_parent && error.kind() == OrderErrorKind::DnsZone => candidate = parent,
+            let parent = match candidate.split_once('.') {
+                Some((_, parent)) if has_parent && error.kind() == OrderErrorKind::DnsZone => parent,
                 _ => return Err(error),
+            };
+
+            // If the zone is delegated to other name servers, nobody would see a record in its parent.
+            let lookup = Lookup::new(config.resolver)?;
+            let own_servers = lookup.name_server_addresses(candidate).await;
+            let parent_servers = lookup.name_server_addresses(parent).await;
+            if matches!((own_servers, parent_servers), (Ok(own), Ok(above)) if own != above) {
+                return Err(error);
             }
+            candidate = parent;
         }
     }
 
@@ -227,6 +238,9 @@ impl DnsProvider {
             Client::Library(updater @ DnsUpdater::Cloudflare(_)) => update(updater, &unicode(&zone)).await,
             Client::Library(updater @ DnsUpdater::Ipv64(_)) => {
                 update(updater, &ipv64::zone_of(&values.at(0), &record.name).await?).await
+            }
+            Client::Library(DnsUpdater::Bunny(_)) if change == Change::Remove => {
+                bunny::remove(&values.at(0), &zone, record).await
             }
             Client::AutoDns(autodns) if change == Change::Remove => autodns.remove(&zone, record, ttl).await,
             Client::Library(updater) | Client::AutoDns(AutoDns { updater, .. }) => update(updater, &zone).await,
@@ -272,7 +286,8 @@ impl DnsProvider {
         let mut listing = Listing::new();
         for kind in [DnsRecordType::A, DnsRecordType::AAAA] {
             listing.extend(
-                self.in_zone_or_parent(zone.clone(), |zone| self.addresses_in(zone, name, kind).boxed()).await?,
+                self.in_zone_or_parent(config, zone.clone(), |zone| self.addresses_in(zone, name, kind).boxed())
+                    .await?,
             );
         }
         Ok(listing)

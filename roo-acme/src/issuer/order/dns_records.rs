@@ -117,6 +117,7 @@ impl<V: Vault> Dns01Solver<V> {
         let records = std::mem::take(&mut stored.records);
         match config.challenges.dns().filter(|dns| !dns.keeps_one_value()).cloned() {
             Some(dns) => {
+                self.remember_removed(config, &records).await;
                 let name = name.to_owned();
                 tokio::spawn(async move {
                     for record in &records {
@@ -131,7 +132,11 @@ impl<V: Vault> Dns01Solver<V> {
     /// Removes the records of an order that no longer needs them. A slow removal continues in the background.
     pub(crate) async fn clean_up(&self, config: &AcmeConfig, name: &str, records: &[DnsRecord]) {
         self.start_removal(config, name, records).await;
+        self.remember_removed(config, records).await;
+    }
 
+    /// Lets doctor and the next order notice if the provider keeps these values.
+    async fn remember_removed(&self, config: &AcmeConfig, records: &[DnsRecord]) {
         if config.challenges.dns().is_some_and(DnsConfig::can_check_removal) {
             let now = self.store.now();
             let remember = |usage: &mut TxtUsage| records.iter().for_each(|record| usage.removed.add(record, now));

@@ -88,10 +88,24 @@ async fn the_providers_whose_clients_need_a_workaround() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_zone_with_other_name_servers_is_not_written_into_its_parent() -> Result<()> {
+    let zones = [("bunny.example", ""), ("sub.bunny.example", "@ 60 NS ns2\nns2 60 A 127.0.0.2")];
+    let mock = Mock::start("serve", &zones).await?;
+    let node = order(&mock, "bunny", &["*.sub.bunny.example"]).await?;
+
+    until("the order fails for the missing zone", async || {
+        let certificate = node.api.get("/roo/v1/certs/*.sub.bunny.example").await?.json()?;
+        ensure!(certificate.to_string().contains("cannot update the zone sub.bunny.example"), "{certificate}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn the_manuals_hook_calls_lexicon() -> Result<()> {
     let zone = "example.org";
     let mock = Mock::start("serve", &[(zone, OTHER)]).await?;
-    let recipe = HOW_TO.split("```").find(|block| block.contains("exec lexicon")).context("no recipe")?;
+    let recipe = HOW_TO.split("```").find(|block| block.contains(" lexicon ")).context("no recipe")?;
     let (_, script) = recipe.split_once('\n').context("no script")?;
     let hook = mock.context.path("lexicon-hook");
     std::fs::write(&hook, script)?;

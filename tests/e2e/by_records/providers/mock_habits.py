@@ -1,10 +1,8 @@
 """The APIs of DNS providers whose clients in dns-update need a workaround. Each has only the behaviour that causes it."""
 
-import itertools
-
 from mock_zones import LABEL, add, add_foreign_value, quoted, remove, replace, values
 
-GANDI_READS = itertools.count(1)
+GANDI_FAILURES = iter([404, None, 404, 503])
 
 
 def autodns(_request, path, _query, body):
@@ -27,6 +25,7 @@ def bunny(request, path, query, body):
         assert body["Name"] == LABEL
         add(zone, body["Value"])
     elif request.command == "DELETE":
+        assert values(zone).get(int(path[-1])) != "other", "another program's record is deleted"
         remove(path[-1])
     records = [
         {"Id": number, "Type": 3, "Name": LABEL, "Value": value, "Tag": ""} for number, value in values(zone).items()
@@ -60,13 +59,13 @@ def dnsmadeeasy(request, _path, query, body):
 
 
 def gandiv5(request, path, _query, body):
-    """A gateway answers the second read with 404, and the client then replaces the record set."""
+    """A gateway fails three of the first reads. After a 404, the client replaces the record set."""
     zone = path[3]
     add_foreign_value(zone)
     if request.command != "GET":
         replace(zone, body["rrset_values"] if body else [])
-    elif next(GANDI_READS) == 2:
-        return 404, "<html>Not Found</html>"
+    elif status := next(GANDI_FAILURES, None):
+        return status, "<html>Gateway</html>"
     return 200, {"rrset_ttl": 300, "rrset_values": list(quoted(zone).values())}
 
 
