@@ -5,7 +5,6 @@ mod buffers;
 mod closed_ports;
 mod disk;
 mod first_start;
-mod forgotten_volume;
 mod level;
 mod member_listeners;
 mod proxy;

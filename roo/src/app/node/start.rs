@@ -12,13 +12,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
 use super::first_start::{self, Opening};
-use super::forgotten_volume::ForgottenVolumes;
 use super::{Before, Node, level, member_listeners, proxy, rate_usage, secret_check, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
 use crate::context::{Context, Tasks};
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
+use crate::features::cluster::forgotten_volume::ForgottenVolumes;
 use crate::features::cluster::{self, restore};
 use crate::features::monitor::{self, Monitor};
 use crate::features::sites::{self, SiteStore};
@@ -50,7 +50,8 @@ impl Node {
         let bound = Bound::bind(&config, handed)?;
         let addresses = Addresses::of(&bound);
 
-        let forgotten = ForgottenVolumes::find(&config).await;
+        let is_first_start = !config.data_dir.join(super::first_start::DATA).exists();
+        let forgotten = ForgottenVolumes::find(&config, is_first_start).await;
         let wait =
             forgotten.as_ref().map(ForgottenVolumes::wait).or(config.await_restore.then(restore::Wait::of_setting));
         config.await_restore = wait.is_some();

@@ -4,6 +4,7 @@ pub(crate) mod api;
 mod backups;
 pub(crate) mod cli;
 mod failover;
+pub(crate) mod forgotten_volume;
 pub(crate) mod model;
 pub(crate) mod restore;
 

@@ -1,4 +1,4 @@
-//! Findings about forgotten Docker volumes. `app::node::forgotten_volume` keeps a new cluster from serving beside one.
+//! Findings about forgotten Docker volumes. `cluster::forgotten_volume` keeps a new cluster from serving beside one.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,9 +13,8 @@ use roo_kv::Store;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::first_start;
+use super::restore;
 use crate::config::{Config, DockerAt};
-use crate::features::cluster::restore;
 use crate::features::monitor::volumes;
 
 /// Exists from the first start until the wait has ended, so that a restart in between waits too.
@@ -26,7 +25,7 @@ const FIX: &str = "`roo doctor` shows how to use that volume. To start without i
                    or accept its finding with `roo doctor accept`";
 
 /// The unused volumes beside a new node.
-pub(super) struct ForgottenVolumes {
+pub(crate) struct ForgottenVolumes {
     /// `None` until Docker has listed them.
     volumes: Option<Vec<UnusedVolume>>,
     docker: DockerAt,
@@ -36,11 +35,11 @@ pub(super) struct ForgottenVolumes {
 
 impl ForgottenVolumes {
     /// `None` if the node need not wait. Call it before the store is opened.
-    pub(super) async fn find(config: &Config) -> Option<Self> {
+    pub(crate) async fn find(config: &Config, is_first_start: bool) -> Option<Self> {
         let directory = &config.data_dir;
         let marker = directory.join(MARKER);
         let was_waiting = marker.exists();
-        if !was_waiting && directory.join(first_start::DATA).exists() {
+        if !was_waiting && !is_first_start {
             return None;
         }
 
@@ -58,14 +57,14 @@ impl ForgottenVolumes {
         Some(Self { volumes, docker, data_dir: directory.clone(), is_waived: CancellationToken::new() })
     }
 
-    pub(super) fn wait(&self) -> restore::Wait {
+    pub(crate) fn wait(&self) -> restore::Wait {
         let names: String = self.volumes.iter().flatten().map(|volume| format!(" ({})", volume.name)).collect();
         let cause = format!("this cluster is new, and an unused volume{names} may hold its sites' policies");
         restore::Wait { cause, fix: FIX, is_waived: self.is_waived.clone() }
     }
 
     /// Ends the wait once each volume is removed or accepted. Call it after [`restore::hold_orders`].
-    pub(super) async fn follow(mut self, store: Store) {
+    pub(crate) async fn follow(mut self, store: Store) {
         while restore::is_awaited() {
             if let Some(listed) = &self.volumes
                 && volumes::are_accepted(&store, listed).await
