@@ -41,7 +41,8 @@ fn description<'a>(name: &str, labels: impl IntoIterator<Item = (&'a str, &'a st
 
 fn check(descriptions: Vec<Description>) {
     let entry_points = "admin=https:8443, db=tcp:5432, dns=udp:53".parse().unwrap();
-    let sources = LabelSources { traefik: true, nginx_proxy: true, has_dns_01: true, entry_points };
+    let sources =
+        LabelSources { traefik: true, nginx_proxy: true, has_dns_01: true, entry_points, ..LabelSources::default() };
     for service in read_labels(descriptions, &sources).0 {
         let mut rules = BTreeSet::new();
         for route in &service.routes {

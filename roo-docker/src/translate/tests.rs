@@ -33,9 +33,11 @@ pub(super) fn routes(mut services: Vec<Description>) -> (Vec<String>, Vec<String
         labels.any(|(label, value)| label.to_lowercase().ends_with("entrypoints") && value.contains("admin"));
     let admin = if has_admin { "admin=https:8443" } else { "" };
     let entry_points = format!("{admin}, db=tcp:5432, dns=udp:53").parse().unwrap();
-    let mut problems =
-        translate(&mut services, &LabelSources { traefik: true, nginx_proxy: true, has_dns_01: true, entry_points })
-            .problems;
+    let mut problems = translate(
+        &mut services,
+        &LabelSources { traefik: true, nginx_proxy: true, has_dns_01: true, entry_points, ..LabelSources::default() },
+    )
+    .problems;
     let (services, more) = read_labels(services);
     problems.extend(more);
     let line = |route: &crate::LabelRoute| {
