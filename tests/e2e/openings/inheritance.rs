@@ -54,3 +54,29 @@ async fn a_new_path_keeps_the_password_unless_the_protections_differ() -> Result
     assert_eq!(get(&node, "app.test", "/new", &[]).await?.status, 200);
     Ok(())
 }
+
+#[tokio::test]
+async fn an_opt_out_needs_a_confirmation_also_by_a_policy_and_below_a_closed_route() -> Result<()> {
+    let context = Context::new();
+    let node = behind_a_proxy(Start::new(&context, "node")).await?;
+    let upstream = super::caches::application().await?.0;
+    let url = upstream.url();
+    run(&node, "policy add speed --compress").await?;
+    run(&node, &format!("route add http://app.test {url} --basic-auth {ANN}")).await?;
+    run(&node, &format!("route add http://app.test/api {url} --policy speed")).await?;
+
+    let is_refused = async |method: Method, path: &str, body: serde_json::Value| -> Result<()> {
+        let answer = node.api.call_with(method, path, &[], body.to_string()).await?;
+        ensure!(answer.text().contains("protection-lost"), "{path}: {}", answer.text());
+        Ok(())
+    };
+    let public = json!({ "auth": "none" });
+    is_refused(Method::PUT, "/roo/v1/policies/speed", public.clone()).await?;
+    is_refused(Method::POST, "/roo/v1/apply", json!({ "policies": { "speed": public }, "adopt": true })).await?;
+    assert_eq!(get(&node, "app.test", "/api/users", &[]).await?.status, 401);
+
+    run(&node, &format!("route add http://app.test {url} --basic-auth {ANN} --policy missing --yes")).await?;
+    is_refused(Method::PUT, "/roo/v1/kv/com.roo.host:app.test:http/api/", json!({ "to": url, "auth": "none" })).await?;
+    assert_eq!(get(&node, "app.test", "/api/users", &[]).await?.status, 503);
+    Ok(())
+}

@@ -72,7 +72,9 @@ pub(crate) async fn explain(
             body.outcome = "redirect".to_owned();
             body.status = Some(Some(308));
             body.location = Some(asked.redirect(*port));
-            body.why = Some(Some("the host has a route for https and none for http".to_owned()));
+            body.why = Some(Some(
+                "the host has a route for https, and none for http or one that would lack its protection".to_owned(),
+            ));
         }
         Explanation::UnknownHost => {
             body.outcome = "unknown-host".to_owned();

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, ReadLevel};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{InheritanceEffect, RouteDocument, RouteTable, RuleKey};
 use serde_json::Value;
 
 use super::RoutesApi;
@@ -57,11 +57,13 @@ pub(super) async fn policy_refusal(
     let own = own.into_iter().flatten().filter(Loss::needs_consent);
     let mut losses: Vec<EntryLoss> = own.map(|loss| EntryLoss::Policy(name.clone(), loss)).collect();
 
-    if before.has_hosts(name) {
-        let effects = host_policies::effects(&before.table, &after, before.rules()).into_iter();
-        let opened = effects.filter(|(_, effect)| !matches!(effect, Effect::Closed(_)));
-        losses.extend(opened.map(|(rule, effect)| EntryLoss::Route(rule, effect)));
-    }
+    // A policy with `auth: none` ends the inherited protection of the routes that name it.
+    let has_hosts = before.has_hosts(name);
+    let affected = before.rules().filter(|rule| has_hosts || before.table.inheritance(rule).is_some());
+    let effects = host_policies::effects(&before.table, &after, affected).into_iter();
+    let opened = effects.filter(|(_, effect)| !matches!(effect, Effect::Closed(_)));
+    losses.extend(opened.map(|(rule, effect)| EntryLoss::Route(rule, effect)));
+
     Ok(error(losses.iter().map(|loss| describe(rights, loss)).collect()))
 }
 
@@ -160,6 +162,10 @@ pub(super) fn route_losses(before: &State, changes: &Changes) -> Vec<EntryLoss> 
                 losses.extend(numbered::removed(&rule, &value::document(stored)));
                 continue;
             }
+            (Some(Some(_)), None) if opts_out_while_closed(&before.table, &after, &rule) => {
+                losses.push(EntryLoss::Route(rule, Effect::Opened));
+                continue;
+            }
             (_, Some((old, new))) if old == new => continue,
             (_, Some((old, new))) => weakened(&value::document(old), &value::document(new)),
             // A closed route may be served again later, for example once its policy exists.
@@ -169,6 +175,14 @@ pub(super) fn route_losses(before: &State, changes: &Changes) -> Vec<EntryLoss> 
         losses.extend(of_rule(&rule, lost));
     }
     losses
+}
+
+/// Whether a rule that was closed in place of an inherited protection is now open to all.
+fn opts_out_while_closed(before: &RouteTable, after: &RouteTable, rule: &RuleKey) -> bool {
+    let effect = before.inheritance(rule).map(|inheritance| &inheritance.effect);
+    let is_open = |route: &RouteDocument| route.settings().closed.is_none() && !route.refuses_strangers();
+    matches!(effect, Some(InheritanceEffect::Closed | InheritanceEffect::Conflict(_)))
+        && after.document(rule).is_some_and(is_open)
 }
 
 /// A rule as each table serves it; `None` if it is closed in either.

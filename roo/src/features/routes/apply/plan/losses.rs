@@ -97,15 +97,18 @@ impl Planner<'_> {
     pub(super) fn add_losses_of_host_policies(&mut self, changed: &[RuleKey], closed_on_purpose: &BTreeSet<RuleKey>) {
         let before = &self.before.table;
         let state = &self.after.state;
-        let rules: Vec<RuleKey> =
-            if before.policies_with_hosts().chain(state.table.policies_with_hosts()).next().is_some() {
-                state.rules().collect()
-            } else {
-                let hosts = changed.iter().map(|rule| &rule.origin.host).filter(|host| before.is_protected(host));
-                let prefixes: BTreeSet<String> = hosts.map(|host| format!("{host}:")).collect();
-                let stored = prefixes.iter().flat_map(|prefix| state.under(prefix));
-                stored.filter_map(|(key, _)| keys::rule_of(key.as_str())).collect()
-            };
+        let has_host_policies = before.policies_with_hosts().chain(state.table.policies_with_hosts()).next().is_some();
+        // A policy with `auth: none` ends the inherited protection of the routes that name it.
+        let changes_policy = self.draft.steps.iter().any(|step| step.key.as_str().starts_with(keys::POLICY_PREFIX));
+
+        let rules: Vec<RuleKey> = if has_host_policies || changes_policy {
+            state.rules().collect()
+        } else {
+            let hosts = changed.iter().map(|rule| &rule.origin.host).filter(|host| before.is_protected(host));
+            let prefixes: BTreeSet<String> = hosts.map(|host| format!("{host}:")).collect();
+            let stored = prefixes.iter().flat_map(|prefix| state.under(prefix));
+            stored.filter_map(|(key, _)| keys::rule_of(key.as_str())).collect()
+        };
 
         let is_shown =
             |rule: &RuleKey| self.input.caller.may_read(&keys::rule(rule)) && !closed_on_purpose.contains(rule);
