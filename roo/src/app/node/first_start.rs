@@ -50,6 +50,8 @@ pub(super) struct Opening {
     first_apply: Option<(PathBuf, CancellationToken)>,
     /// Cancelled if the wait may last until an operator acts.
     pub(super) is_stalled: CancellationToken,
+    /// A node that starts on a full disk must first ask its peers whether it has missed a route change.
+    pub(super) is_checked: CancellationToken,
 }
 
 impl Opening {
@@ -68,11 +70,13 @@ impl Opening {
             restore,
             first_apply: marker.map(|marker| (marker, is_applied)),
             is_stalled: CancellationToken::new(),
+            is_checked: CancellationToken::new(),
         }
     }
 
     pub(super) async fn wait(self) {
         self.loading.wait().await;
+        self.is_checked.cancelled().await;
         if let Some(wait) = &self.restore {
             let restored = async {
                 while restore::is_awaited() && !self.loading.store().was_recovered() {

@@ -73,11 +73,11 @@ impl Node {
         store::renewals::start(&context.store, &context.control, context.config.store_bytes);
         store::revocations::start(&context.store, &context.loading, &context.control);
 
-        let outdated = cluster::watch_node_health(&mut context, &subsystems.routes);
         let (upgrades, upgrade_requests) = upgrade::channel();
         let router = subsystems.api_router(&mut context, &metrics, &addresses.listeners, &upgrades);
         let is_applied = CancellationToken::new();
         let opening = Opening::new(&context, wait.clone(), marker, is_applied.clone());
+        let outdated = cluster::watch_node_health(&mut context, &subsystems.routes, opening.is_checked.clone());
         api::start(&mut context, bound.api, addresses.api, bound.dashboard.map(|(listener, _)| listener), router)?;
 
         start_issuer(&mut context, issuer, subsystems.certs.certificates.clone(), wait);

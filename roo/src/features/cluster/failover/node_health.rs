@@ -8,6 +8,7 @@ use roo_kv::Store;
 use roo_proxy::Control;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::missed_changes::{self, Missed};
 use crate::context::Context;
@@ -29,8 +30,13 @@ const ROUTES_CHANGED: &str = "it cannot store entries, and a route or a policy h
 /// The subject of the finding about closed ports.
 const PORTS: &str = "ports";
 
-/// Returns why the proxy's ports must be closed, while they must.
-pub(crate) fn start(context: &mut Context<'_>, routes: &RouteCache) -> watch::Receiver<Option<&'static str>> {
+/// Returns why the proxy's ports must be closed, while they must. Cancels `is_checked` once the routes are not known
+/// to be outdated.
+pub(crate) fn start(
+    context: &mut Context<'_>,
+    routes: &RouteCache,
+    is_checked: CancellationToken,
+) -> watch::Receiver<Option<&'static str>> {
     missed_changes::serve(&context.store, routes);
     let health = NodeHealth {
         store: context.store.clone(),
@@ -38,6 +44,7 @@ pub(crate) fn start(context: &mut Context<'_>, routes: &RouteCache) -> watch::Re
         routes: routes.clone(),
         problems: context.problems.clone(),
         outdated: watch::Sender::new(None),
+        is_checked,
     };
     let outdated = health.outdated.subscribe();
 
@@ -61,6 +68,7 @@ struct NodeHealth {
     routes: RouteCache,
     problems: Problems,
     outdated: watch::Sender<Option<&'static str>>,
+    is_checked: CancellationToken,
 }
 
 impl NodeHealth {
@@ -77,7 +85,12 @@ impl NodeHealth {
             let cannot_store = store.cannot_store();
             let missed = if cannot_store { missed_changes::ask(store, &self.routes).await } else { Missed::Nothing };
 
-            let mut cause = self.update_outdated(missed).or_else(|| store.outdated_because());
+            let outdated = self.update_outdated(missed);
+            if outdated.is_none() {
+                self.is_checked.cancel();
+            }
+
+            let mut cause = outdated.or_else(|| store.outdated_because());
             cause = cause.or((missed == Missed::Entries).then_some(CANNOT_STORE));
             if cause.is_none() && !has_quorum && is_isolated(store, control).await {
                 cause = Some("it has no quorum and reaches no upstream");
