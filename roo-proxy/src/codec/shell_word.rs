@@ -28,6 +28,8 @@ impl<T: fmt::Display> fmt::Display for ShellWord<T> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use std::process::Command;
 
     use super::*;

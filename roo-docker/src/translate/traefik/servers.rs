@@ -83,7 +83,7 @@ fn set_standby(label: &str, mut fallback: Effects, effects: &mut Effects) {
     let own_check = settings(&fallback, true);
     let main_check = settings(effects, true);
     if own_check.is_empty() && !main_check.is_empty() {
-        effects.set("health.skip_standby", "true");
+        effects.set("health.skip-standby", "true");
     } else if own_check != main_check {
         effects.warn(label, "gets the health check of the main service, and serves only while it passes that check");
     }
