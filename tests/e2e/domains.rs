@@ -242,7 +242,7 @@ async fn only_approved_names_are_served_and_with_all_rules() -> Result<()> {
         ensure!(added.contains("overrides the customer domain pushed.example"), "{added}");
         ok(&node, &["route", "rm", rule]).await?;
     }
-    let removed = text(&roo(Some(&node), &["route", "rm", "two.example:https"]).await?);
+    let removed = text(&roo(Some(&node), &["route", "rm", "two.example:https", "--yes"]).await?);
     ensure!(removed.contains("its customer domains (1) are not served"), "{removed}");
     with_status(&node, "pushed.example", "failed").await?;
     let explained = node.api.get("/roo/v1/explain?url=https://pushed.example/").await?.text();

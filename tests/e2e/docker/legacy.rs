@@ -42,7 +42,7 @@ async fn the_variables_of_the_legacy_stack_file_turn_swarm_on() -> Result<()> {
         let log = node.process.output();
         ensure!(log.contains("mount a named volume at /data"), "{log}");
 
-        let node = start("without-secret", 6301).spawn().await?;
+        let node = start("without-secret", 6301).root_token().spawn().await?;
         let status = node.api.status().await?;
         ensure!(status["swarm"].is_object(), "{status}");
 
