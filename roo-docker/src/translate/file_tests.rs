@@ -65,6 +65,6 @@ fn an_open_router_below_a_protected_one_does_not_inherit() {
     let middlewares = json!({ "lan": { "ipAllowList": { "sourceRange": ["10.0.0.0/8"] } } });
     let file = json!({ "http": { "routers": routers, "services": services, "middlewares": middlewares } });
     let routes = convert_traefik_files(&[file], &LabelSources::default()).unwrap().document["routes"].take();
-    let opt_outs = ["https://a.example", "https://a.example/api/"].map(|rule| &routes[rule]["no_inherit"]);
+    let opt_outs = ["https://a.example", "https://a.example/api/;api"].map(|rule| &routes[rule]["no_inherit"]);
     assert_eq!(opt_outs, [&Value::Null, &json!(true)], "{routes}");
 }

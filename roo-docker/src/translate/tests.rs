@@ -405,7 +405,7 @@ fn a_route_that_is_open_in_the_other_proxy_does_not_inherit() {
     let opted_out = routes.filter(|route| route.settings.iter().any(|setting| setting.field == "no_inherit"));
     let mut opted_out = Vec::from_iter(opted_out.map(crate::LabelRoute::rule));
     opted_out.sort_unstable();
-    assert_eq!(opted_out, ["http://a.example", "https://a.example/api/", "https://c.example/hook/"]);
+    assert_eq!(opted_out, ["http://a.example", "https://a.example/api/;api", "https://c.example/hook/"]);
 }
 
 #[test]

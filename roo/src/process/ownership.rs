@@ -73,7 +73,7 @@ mod tests {
     fn the_command_has_an_absolute_path() {
         let command = chown_command(Path::new("roo-data"), "");
         let expected = std::env::current_dir().expect("a working directory").join("roo-data");
-        assert!(command.ends_with(&format!(" '{}'", expected.display())), "{command}");
+        assert!(command.ends_with(&format!(" {}", ShellWord(expected.display()))), "{command}");
     }
 
     #[test]

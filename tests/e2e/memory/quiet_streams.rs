@@ -15,10 +15,10 @@ use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 const QUIET_KIB_MAX: u64 = 40;
-const STREAMS: u64 = 100;
+const STREAMS: u64 = 300;
 /// These fill the worker's own buffers and caches, and are not counted.
-const FIRST_STREAMS: u64 = 10;
-const BURST_BYTES: usize = 600_000;
+const FIRST_STREAMS: u64 = 30;
+const BURST_BYTES: usize = 300_000;
 /// The last byte of a burst. No head or framing contains it.
 const LAST: u8 = b'~';
 

@@ -27,6 +27,10 @@ impl Heading {
         let mut heading = Self::default();
 
         for (index, line) in text.lines().enumerate().filter(|(_, line)| !is_blank(line)) {
+            // The first row may have its address after a line break in a quoted cell.
+            if heading.column.is_some() && opens_quoted_cell(line) {
+                break;
+            }
             if !is_title(line) {
                 if words(line).next().is_some_and(is_like_address) {
                     heading.column = None;
