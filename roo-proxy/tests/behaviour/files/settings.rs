@@ -141,7 +141,7 @@ async fn a_page_has_the_restriction_of_its_clean_url() {
         let listing = server.get("/", &[]).await;
         assert!(outcome(&listing).1.contains("open.html") && !outcome(&listing).1.contains("admin.html"), "{source}");
 
-        let by_pattern = json!({"match": {"regex": r"\.html$"}});
+        let by_pattern = json!({"match": {"regex": r"\.html$"}, "no_inherit": true});
         for rules in [
             // The restricted rule does not serve the page.
             vec![("", open.clone()), ("/admin", json!({"files": {"try": []}, "allow_clients": []}))],
