@@ -69,14 +69,16 @@ async fn leases_are_those_of_the_backup_as_soon_as_a_restore_returns() {
     const FORMER_TTL: Duration = Duration::from_secs(900);
     let places = [Place::new(), Place::new(), Place::new()];
     let [old, without_leases, with_leases] = &places;
-    let old = old.start(listen(), Peers::Alone).await;
+    let at_level_8 =
+        async |place: &Place| Store::start_at_level(place.config(listen(), Peers::Alone), 8).await.unwrap();
+    let old = at_level_8(old).await;
     ready(&old).await;
     let restored = old.lease_grant(BACKUP_TTL).await.unwrap();
 
     for (place, lease_count) in [(without_leases, 0), (with_leases, 2)] {
-        let new = place.start(listen(), Peers::Alone).await;
+        let new = at_level_8(place).await;
         ready(&new).await;
-        // Lease ids count from 1 in each cluster, so the first of these has the id of the backup's lease.
+        // Up to level 8, lease ids count from 1 in each cluster, so the first of these has the id of the backup's lease.
         let mut former = None;
         for _ in 0..lease_count {
             former = Some(new.lease_grant(FORMER_TTL).await.unwrap());
