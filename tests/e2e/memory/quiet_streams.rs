@@ -1,5 +1,6 @@
 //! A transfer that begins with a burst and then waits for its application keeps no large buffer.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
@@ -121,11 +122,19 @@ async fn event_streams_over_http2() -> Result<()> {
     let context = Context::new();
     let node = node_with(&context, &event_stream().await?).await?;
     let https = node.https_client().await?;
-    let socket = until("the handshake", async || https.connect(node.https, "quiet.localhost", &["h2"]).await).await?;
-    let (sender, connection) = h2::client::handshake(socket).await?;
-    tokio::spawn(connection);
 
+    // One connection admits fewer streams than the test opens.
+    let mut senders = Vec::new();
+    for _ in 0..3 {
+        let connect = async || https.connect(node.https, "quiet.localhost", &["h2"]).await;
+        let (sender, connection) = h2::client::handshake(until("the handshake", connect).await?).await?;
+        tokio::spawn(connection);
+        senders.push(sender);
+    }
+
+    let turn = Cell::new(0);
     check_memory(&node, async || {
+        let sender = &senders[turn.replace(turn.get() + 1) % senders.len()];
         let request = http::Request::get("https://quiet.localhost/").body(())?;
         let (response, _) = sender.clone().ready().await?.send_request(request, true)?;
         let mut body = response.await?.into_body();
