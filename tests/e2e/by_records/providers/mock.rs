@@ -35,7 +35,9 @@ impl Mock {
         command.arg(format!("{}:{}:{}", knot::ALGORITHM, knot::KEY, knot::SECRET));
         let apis = Process::spawn(command, &context.path("apis.log"))?;
         let dns = Dns::start(vec![Ipv4Addr::LOCALHOST]).await?;
-        let pebble = Pebble::start_asking(&context, 1, dns, knot.address).await?;
+        // By default, Pebble reuses half of the authorizations, and such a renewal writes no record.
+        let environment = [("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "10"), ("PEBBLE_AUTHZREUSE", "0")];
+        let pebble = Pebble::start_with(&context, (1, 1), dns, knot.address, &environment).await?;
         until("the mock listens", async || Ok(tokio::net::TcpStream::connect(proxy).await?))
             .await
             .with_context(|| apis.output())?;
