@@ -169,12 +169,8 @@ if [ "$task" = test ] && has apt-get && [ ! -x "$crowdsec/bin/cscli" ]; then
   )
 fi
 
-if [ "$task" = deny ]; then
-  for tool in cargo-deny cargo-semver-checks; do
-    # The debug profile of cargo-semver-checks would optimise its 400 dependencies.
-    has "$tool" || has "$tools/$tool/bin/$tool" ||
-      cargo install --locked --quiet --debug --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false "$tool"
-  done
+if [ "$task" = deny ] && ! has cargo-deny && ! has "$tools/cargo-deny/bin/cargo-deny"; then
+  cargo install --locked --quiet --debug cargo-deny
 fi
 
 if [ "$task" = fuzz ]; then

@@ -76,12 +76,11 @@ beside() {
 
 # Each earlier release beside the current binary, or only the commits in ROO_RELEASES (separated by spaces or commas).
 released() {
-  local commits commit selected=${ROO_RELEASES:-8c5efe6 4b42354 407ebbe1 e8466bc0 874dbade d9457f92 d56c19d6 db117f2e c35e6ec1 70af5936 590d6b23}
+  local commits commit selected=${ROO_RELEASES:-4b42354 407ebbe1 e8466bc0 874dbade d9457f92 d56c19d6 db117f2e c35e6ec1 70af5936 590d6b23}
   read -ra commits <<<"${selected//,/ }"
   for commit in "${commits[@]}"; do
     case $commit in
       # The first release announces no feature level, and has its own test.
-      8c5efe6*) beside "$commit" feature_level::released:: ;;
       *) beside "$commit" feature_level::rolling:: ;;
     esac || return
   done

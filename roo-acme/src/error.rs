@@ -46,7 +46,6 @@ pub enum AuthorityError {
 /// Why an order has failed, as far as that decides the fix.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum OrderErrorKind {
     /// The DNS provider refuses the credentials.
     DnsCredentials,

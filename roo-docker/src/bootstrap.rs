@@ -64,7 +64,6 @@ pub async fn confirm_bootstrap(
 /// Why a task may not bootstrap a cluster yet.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}. Fix: {fix}")]
-#[non_exhaustive]
 pub struct BootstrapWait {
     /// Continues "waiting for".
     pub reason: String,

@@ -13,7 +13,6 @@ use crate::peers::{own_container, within};
 
 /// Commands for one task, for use in messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TaskCommands {
     /// The machine that runs the task.
     pub machine: String,

@@ -144,7 +144,6 @@ pub async fn placement(host: Option<&str>, tls: Option<&Tls>) -> Result<Placemen
 
 /// A TCP port that a Swarm service publishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PublishedPort {
     /// The port in the container.
     pub target: u16,

@@ -222,7 +222,6 @@ pub struct Outage {
 /// The kinds of [`Outage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum OutageCause {
     /// The service is scaled to 0.
     NoReplicas,

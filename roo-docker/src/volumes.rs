@@ -14,7 +14,6 @@ const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// A data volume of Roo on this machine that no container uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UnusedVolume {
     /// The volume's name.
     pub name: String,

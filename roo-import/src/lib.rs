@@ -72,7 +72,6 @@ pub trait ImportFiles {
 
 /// What the user adds to a configuration.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ImportOptions {
     /// Names for the sites that have none, or only a pattern.
     pub hosts: Vec<String>,
@@ -84,7 +83,6 @@ pub struct ImportOptions {
 
 /// A converted configuration.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Import {
     /// A route file. It may hold password hashes.
     pub document: Value,

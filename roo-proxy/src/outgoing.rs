@@ -33,7 +33,6 @@ pub struct Settings {
 #[error(
     "expected http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with a percent-encoded password; SOCKS and TLS to the proxy are not supported"
 )]
-#[non_exhaustive]
 pub struct InvalidProxy;
 
 impl Settings {

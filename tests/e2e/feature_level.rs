@@ -1,7 +1,6 @@
-//! The feature level in the API, the CLI and the metrics. [`released`] and [`rolling`] test it against older releases.
+//! The feature level in the API, the CLI and the metrics. [`rolling`] tests it against the previous release.
 
 mod host;
-mod released;
 mod rolling;
 
 use http::Method;

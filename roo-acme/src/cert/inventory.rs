@@ -31,7 +31,6 @@ pub struct ByName<T> {
 
 /// The issuer that was chosen for one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IssuerKind {
     /// Roo's own CA, also for a public name.
     Internal,

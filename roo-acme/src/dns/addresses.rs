@@ -56,7 +56,6 @@ impl PublishedAddresses {
 
 /// The addresses that one name server returns for a name.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ServedAddresses {
     /// The server's name or address.
     pub server: String,

@@ -19,7 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Why an order at a CA would fail.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct CaProblem {
     /// Decides the fix.
     pub kind: OrderErrorKind,

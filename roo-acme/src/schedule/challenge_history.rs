@@ -10,7 +10,6 @@ use crate::storage::timestamp;
 
 /// The validations of one name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ChallengeHistory {
     /// One for each type that was tried, the oldest first.
     pub results: Vec<ChallengeResult>,
@@ -22,7 +21,6 @@ pub struct ChallengeHistory {
 
 /// The last result of one challenge type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ChallengeResult {
     /// The type.
     pub challenge: Challenge,

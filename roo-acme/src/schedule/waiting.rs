@@ -28,7 +28,6 @@ pub struct Waiting {
 
 /// What is stored for one name.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct NameRecords {
     /// Its certificate.
     pub facts: Option<Facts>,

@@ -18,7 +18,6 @@ pub fn wildcard_above(name: &str) -> Option<String> {
 
 /// The certificate that a name gets.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct ChosenCertificate<'a> {
     /// The name that it is stored under: the name itself, or the wildcard above it.
     pub name: &'a String,

@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// How this process gossips.
-#[non_exhaustive]
 pub struct Config {
     /// The same on all members.
     pub key: String,

@@ -20,7 +20,6 @@ const LINE_ERRORS_MAX: usize = 10;
 pub type ReadText = fn(&Path, usize) -> Result<Option<String>, String>;
 
 /// A change of the run-time labels.
-#[non_exhaustive]
 pub enum Edit {
     /// Adds these.
     Add(Vec<Label>),
@@ -30,7 +29,6 @@ pub enum Edit {
 
 /// Why run-time labels were not changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum EditError {
     /// The host would have too many labels.
     #[error("{0}")]

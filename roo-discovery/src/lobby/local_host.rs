@@ -27,7 +27,6 @@ pub struct LocalHost {
 
 /// To whom the local host is announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Audience {
     /// To nobody.
     Nobody,

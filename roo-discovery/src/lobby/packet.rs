@@ -11,7 +11,6 @@ use crate::{HostRecord, Label, RecordId};
 /// One host.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Host")]
-#[non_exhaustive]
 pub struct Packet<'a> {
     /// Its name.
     pub hostname: &'a str,

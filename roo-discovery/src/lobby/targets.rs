@@ -11,7 +11,6 @@ const NO_PORT: &str = "-";
 
 /// An element of a Prometheus HTTP SD response.
 #[derive(Default, serde::Serialize, schemars::JsonSchema)]
-#[non_exhaustive]
 pub struct TargetGroup {
     /// The addresses to scrape.
     pub targets: Vec<String>,

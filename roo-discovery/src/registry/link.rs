@@ -16,7 +16,6 @@ const OUTBOX_MAX: usize = 64;
 
 /// The key prefixes that the agent's token may read and write; `None` stands for all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Scopes {
     /// What it may read.
     pub read: Option<Vec<String>>,

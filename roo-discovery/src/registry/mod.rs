@@ -72,7 +72,6 @@ struct State {
 
 /// The id of a node, and that of the leader that it knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[non_exhaustive]
 pub struct Leadership {
     /// The node.
     pub node: u64,
@@ -89,7 +88,6 @@ impl Leadership {
 
 /// Why a record was not registered.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RegistryError {
     /// The process has too many records.
     #[error("this process already has {RECORDS_MAX} registrations, which is the limit")]
@@ -102,7 +100,6 @@ pub enum RegistryError {
     HeardTooLarge,
     /// The store has reached its quota.
     #[error("the store has {bytes} bytes, and the limit for API writes is {max}; delete keys or raise --store-bytes")]
-    #[non_exhaustive]
     StoreFull {
         /// Its size.
         bytes: usize,

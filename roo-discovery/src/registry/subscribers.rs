@@ -20,7 +20,6 @@ const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// A message from one client to the subscribers of some services.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Event {
     /// Chosen by the client.
     pub event_type: String,
@@ -39,7 +38,6 @@ impl Event {
 
 /// What a subscriber wants to hear of.
 #[derive(Clone)]
-#[non_exhaustive]
 pub enum Interest {
     /// Every record and every event, to keep a copy of the registry.
     Everything,
@@ -48,12 +46,10 @@ pub enum Interest {
 }
 
 /// One item of a subscription.
-#[non_exhaustive]
 pub enum Notice {
     /// For [`Interest::Everything`]. Instances that follow from the labels of a host are left out.
     Changes(Vec<Change>),
     /// For [`Interest::Services`].
-    #[non_exhaustive]
     Service {
         /// Why an instance takes requests no more. `None` if one is up or has changed.
         gone: Option<Cause>,

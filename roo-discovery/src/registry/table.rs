@@ -31,7 +31,6 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(3);
 /// Why a record is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Cause {
     /// It was removed.
     Deleted,

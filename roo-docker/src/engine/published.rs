@@ -31,7 +31,6 @@ pub struct Relay {
 
 /// The part of Docker that a [`Relay`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RelayKind {
     /// Swarm's routing mesh, which hides all clients.
     Mesh,

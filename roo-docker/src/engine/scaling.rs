@@ -31,7 +31,6 @@ pub struct Scaling {
 
 /// Why nothing was changed, or may not have been.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ScaleError {
     /// Somebody else has changed the service since the snapshot, or its old tasks must end first. Try again soon.
     #[error("the service was changed meanwhile")]

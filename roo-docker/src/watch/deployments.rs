@@ -29,7 +29,6 @@ pub struct Deployments {
 
 /// The last update of a service, unless it has completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Update {
     /// Swarm replaces its tasks.
     InProgress,
@@ -39,7 +38,6 @@ pub enum Update {
 
 /// An update that Swarm has rolled back or paused. It lasts until the service is changed again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UpdateFailure {
     /// Swarm's name of the state: `paused`, `rollback_started`, `rollback_paused` or `rollback_completed`.
     pub state: String,

@@ -23,7 +23,6 @@ const CRASH_LOOP_WINDOW: SignedDuration = SignedDuration::from_secs(120);
 
 /// An [`Outage`] with its cause and its fix as separate values.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Diagnosis {
     /// The kind of cause.
     pub kind: OutageCause,

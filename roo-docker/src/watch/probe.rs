@@ -15,7 +15,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the daemon's containers cannot be listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DaemonStatus {
     /// It does not run. With `live-restore`, its containers run on and keep their addresses.
     Stopped,

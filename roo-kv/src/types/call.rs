@@ -10,7 +10,6 @@ pub const CALL_BYTES_MAX: usize = 1 << 20;
 /// Why one member did not answer a [`Store::call`](crate::Store::call). New kinds go to the end: the position is the
 /// transmitted form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum CallError {
     /// No member has this ID.
     #[error("the node is not a member of the cluster")]

@@ -14,7 +14,6 @@ use crate::types::membership::ChangeError;
 ///
 /// Except for [`Error::OutcomeUnknown`], an error means that nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// This node belongs to no cluster yet.
     #[error("the store is not up yet: {reason}")]
@@ -111,7 +110,6 @@ impl Error {
 
 /// Why a node may not go on alone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RescueError {
     /// Nothing is lost that would have to be given up.
     #[error(
@@ -146,7 +144,6 @@ pub enum RescueError {
          the same secret. If these addresses now belong to other machines, add --force",
         addresses.join(", ")
     )]
-    #[non_exhaustive]
     OtherSecret {
         /// The Raft addresses of those voters.
         addresses: Vec<String>,
@@ -155,7 +152,6 @@ pub enum RescueError {
 
 /// Why a backup was not put into the cluster. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RestoreError {
     /// The file did not come to its end.
     #[error("the upload of the backup was interrupted: {reason}")]
@@ -211,7 +207,6 @@ impl From<io::Error> for RestoreError {
 
 /// Why the store could not start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StartError {
     /// Another process works in the data directory.
     #[error("{} is in use by another process; stop it or choose another data directory", path.display())]
@@ -294,7 +289,6 @@ pub enum StartError {
 
 /// Why a secret cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SecretError {
     /// The text in a file is no valid secret.
     #[error("{}: {error}. If the file was damaged, restore it: the stored keys are encrypted with it", path.display())]
@@ -329,7 +323,6 @@ pub enum SecretError {
 
 /// Why a sealed record cannot be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SealError {
     /// Too short to be a sealed record, or not one.
     #[error("this is not an encrypted record")]

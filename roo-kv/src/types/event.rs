@@ -130,7 +130,6 @@ impl Deref for SharedBatch {
 
 /// Why no more events come.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum WatchError {
     /// The store was shut down or has failed.
     #[error("the store has stopped; no more events will come")]

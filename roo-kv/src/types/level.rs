@@ -15,7 +15,6 @@ const LEVEL_IDS: u64 = 0xffff_ffff_ffff_ff00;
 
 /// The level of a cluster and of its members, as one node knows them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct FeatureLevels {
     /// The cluster's level. It rises when all members announce a higher one, and never falls.
     pub cluster: u8,
@@ -25,7 +24,6 @@ pub struct FeatureLevels {
 
 /// The level that one member announces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct MemberLevel {
     /// The member.
     pub id: NodeId,
@@ -38,7 +36,6 @@ pub struct MemberLevel {
 /// Something needs a higher feature level than the cluster has.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this needs feature level {needed}, but the cluster is at level {cluster}; {}", self.advice())]
-#[non_exhaustive]
 pub struct LevelError {
     /// The level that is needed.
     pub needed: u8,

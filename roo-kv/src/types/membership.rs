@@ -77,7 +77,6 @@ pub enum MemberChange {
 
 /// Why the membership was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum ChangeError {
     /// Nobody has this id.
     #[error("node {node} is not a member of the cluster; `roo node ls` lists the members")]

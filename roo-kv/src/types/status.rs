@@ -52,7 +52,6 @@ impl Status {
 /// Whether a node can serve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case", tag = "state")]
-#[non_exhaustive]
 pub enum Phase {
     /// Belongs to no cluster yet, or is catching up with it. Next: `Ready`, `NoLeader`, `Failed`.
     Forming {
@@ -73,7 +72,6 @@ pub enum Phase {
 /// A node's part in the consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Role {
     /// Orders the writes.
     Leader,

@@ -25,7 +25,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the paths in the `except` of policies do, with the files of this node.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ExceptionFindings {
     /// The excepted paths that still get the policy.
     pub ineffective: Vec<RuleFinding>,

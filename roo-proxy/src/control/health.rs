@@ -19,7 +19,6 @@ use crate::worker::admission::rules::ClientRule;
 
 /// The instances of one route.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RouteHealth {
     /// Their `idle` connections are not counted.
     pub instances: Vec<UpstreamView>,

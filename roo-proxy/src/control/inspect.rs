@@ -43,7 +43,6 @@ pub struct UpstreamView {
 
 /// An instance, with the retries and waits on this node.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct UpstreamDetails {
     /// The instance.
     pub view: UpstreamView,

@@ -9,7 +9,6 @@ use crate::router::Entry;
 
 /// Why a standby does not replace the instances of `to`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StandbyProblem {
     /// The standby has no healthy instance. It has the error of the first instance and the fix, if they are known.
     Down(Option<(String, String)>),

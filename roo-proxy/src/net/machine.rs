@@ -35,7 +35,6 @@ const FULL_WORKER_BYTES: usize = 32 * MIB;
 
 /// The resources that a process may use. By default there are no limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Machine {
     /// CPU cores.
     pub cores: usize,

@@ -30,7 +30,6 @@ pub struct PolicyEffect {
 
 /// The response of a policy that keeps a request from the upstream, whatever its credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PolicyReply {
     /// As in [`PolicyEffect::policy`].
     pub policy: String,

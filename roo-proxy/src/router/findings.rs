@@ -11,7 +11,6 @@ use crate::route::policy::PolicyName;
 
 /// A rule that may be more open, or more closed, than intended.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct RuleFinding {
     /// The rule.
     pub key: RuleKey,

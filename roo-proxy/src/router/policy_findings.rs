@@ -11,7 +11,6 @@ const DOMAINS_NAMED_MAX: usize = 10;
 
 /// An item of `hosts` or `except` that does not have the effect that it suggests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PolicyFinding {
     /// The policy.
     pub policy: PolicyName,

@@ -34,7 +34,6 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One sampled request, from its headers to the last byte of the response.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Span {
     /// The W3C trace ID.
     pub trace_id: [u8; 16],
@@ -166,7 +165,6 @@ fn from_hex<const N: usize>(digits: &[u8]) -> [u8; N] {
 
 /// Who decides whether a trace that a client continues is sampled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Sampler {
     /// The client, by the flag in its `traceparent`.
     ParentBased,

@@ -31,7 +31,6 @@ type Selector = dyn Fn(&str) -> Option<CertificateChoice> + Send + Sync;
 
 /// Which certificate a name gets. See [`Certificates::select_with`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CertificateChoice {
     /// The one for exactly this name.
     Exact(Validity),
@@ -41,7 +40,6 @@ pub enum CertificateChoice {
 
 /// Whether a certificate has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Validity {
     /// It has not.
     Valid,

@@ -9,7 +9,6 @@ use crate::parse::{self, PemBundle};
 
 /// The validity period of a CA's certificate or of its revocation list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Validity {
     /// The CA's distinguished name.
     pub ca: String,

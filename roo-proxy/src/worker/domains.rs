@@ -25,7 +25,6 @@ impl DomainRequest {
 
 /// The response of a `domains.ask` endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DomainVerdict {
     /// Any 2xx.
     Approved,

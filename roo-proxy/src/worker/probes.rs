@@ -36,7 +36,6 @@ pub(crate) enum ProbeScope {
 /// What is known about a route that counts as ready, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Verified {
     /// Its services are scaled on demand, and have no instance to check.
     Sleeping,

@@ -21,7 +21,6 @@ pub trait RenewalStore: Send + Sync {
 
 /// Why a call to a [`RenewalStore`] failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RenewalStoreError {
     /// Another write was first.
     #[error("the record has another revision")]

@@ -4,7 +4,6 @@ use super::{DnsProvider, DnsVariables};
 
 /// One of six built-in DNS providers. [`DnsProvider::configure`] takes the names of all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DnsProviderKind {
     /// Cloudflare, with an API token.
     Cloudflare,

@@ -21,7 +21,6 @@ const SAMPLED_PATH_BYTES_MAX: usize = 128;
 
 /// A finished HTTP request. Text from the client is shortened, escaped to printable ASCII, and has its secrets masked.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RequestView {
     /// When it ended.
     pub time: SystemTime,

@@ -37,7 +37,6 @@ impl SampledRequest {
 
 /// A uniform sample of the requests that one worker finished in one interval.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct RequestSample {
     /// When the interval began.
     pub start: std::time::Instant,

@@ -21,7 +21,6 @@ pub type RequestFilter = Arc<dyn Fn(Option<&str>, IpAddr, u16) -> bool + Send + 
 
 /// What one poll of a tail returns.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct TailBatch {
     /// In no particular order.
     pub requests: Vec<RequestView>,

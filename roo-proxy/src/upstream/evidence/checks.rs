@@ -14,7 +14,6 @@ const PASSING_PAUSE_MAX: Millis = 60_000;
 
 /// Checks that make a route `failing`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FailedChecks {
     pub failure: RequestFailure,
     /// Of the first check that has failed in this way.

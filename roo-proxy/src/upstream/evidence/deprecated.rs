@@ -7,7 +7,6 @@ use super::{Evidence, Millis, Outcome, RequestTimes};
 pub const LONG_WAIT: Millis = 8_000;
 
 #[deprecated(note = "use `RequestTimes`")]
-#[non_exhaustive]
 pub struct Visit<'a> {
     /// The path and the query.
     pub target: &'a str,

@@ -23,7 +23,6 @@ impl RequestTimes {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     Success,
     Rejection(Rejection),
@@ -32,7 +31,6 @@ pub enum Outcome {
 
 /// A response that is no failure, but does not show that the site works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Rejection {
     BadRequest,
     NotFound,
@@ -42,7 +40,6 @@ pub enum Rejection {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RequestFailure {
     /// The upstream's own 5xx.
     Status(u16),

@@ -7,7 +7,6 @@ use super::{FailedChecks, Millis, Minute, Rejection, RequestFailure};
 
 /// The little that each node sends about every route.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Summary {
     /// Of the last success or recovered check.
     pub success_age: Option<Millis>,
@@ -20,7 +19,6 @@ pub struct Summary {
 
 /// Says that the [`Report`]s of all nodes are needed. Nodes of 0.8.0 have no reports, and decide by these fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FailureSummary {
     pub last: RequestFailure,
     /// The failures since this node's last response. Only nodes of 0.8.0 count more than one.
@@ -39,7 +37,6 @@ pub struct FailureSummary {
 
 /// One node's requests and checks, for a route that has recent failures on any node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Report {
     pub minutes: Vec<Minute>,
     /// With its age.

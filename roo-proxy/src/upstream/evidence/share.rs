@@ -27,7 +27,6 @@ const CLEAN_EXPECTED_FAILURES_MIN: u64 = 8;
 
 /// The requests of one minute on one node. The successes after the node's last failure have a `Minute` of their own.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Minute {
     /// Of the minute's last failure, or of its last success if it has no failure.
     pub age: Millis,
@@ -37,7 +36,6 @@ pub struct Minute {
 
 /// The recent requests of a route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Share {
     pub requests: u64,
     pub failures: u64,

@@ -23,7 +23,6 @@ const QUEUED_MAX: usize = 4096;
 
 /// Where a ban comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum BanCause {
     /// From an operator.
     Manual,
@@ -48,7 +47,6 @@ impl BanCause {
 
 /// A client has met the `ban` settings of a route.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BanRequest {
     /// An IPv4 address, or the /64 of an IPv6 address.
     pub network: IpNet,

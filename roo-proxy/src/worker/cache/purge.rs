@@ -15,7 +15,6 @@ const KEPT_MAX: usize = 1024;
 
 /// The cached responses that meet all of its conditions. The default covers all.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct CachePurge {
     /// The host of the request, or that of its rule.
     pub host: Option<HostPattern>,

@@ -24,7 +24,6 @@ const SERVICE: &str = "file";
 
 /// The result of [`convert_traefik_files`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct TraefikConversion {
     /// `{"policies": {name: fields}, "routes": {rule: fields}}`, as `roo apply` takes it. It may hold password hashes.
     pub document: Value,
