@@ -67,7 +67,7 @@ impl HostRecord {
     }
 
     /// The instance as a host named by its address, with the labels `service:NAME` and `service:NAME:PORT`.
-    pub fn of_instance(instance: &Instance) -> Option<HostRecord> {
+    pub(crate) fn of_instance(instance: &Instance) -> Option<HostRecord> {
         let Instance { service, address: Address { host, port }, source, .. } = instance;
         let labels = [format!("service:{service}"), format!("service:{service}:{port}")];
         let labels = Labels(labels.iter().filter_map(|label| label.parse().ok()).collect());
@@ -103,7 +103,7 @@ impl Labels {
     }
 
     /// As [`try_new`](Self::try_new) without the limit, for a host that is only displayed.
-    pub fn unbounded(labels: impl IntoIterator<Item = Label>) -> Labels {
+    pub(crate) fn unbounded(labels: impl IntoIterator<Item = Label>) -> Labels {
         Labels(labels.into_iter().collect::<BTreeSet<_>>().into_iter().collect())
     }
 }

@@ -1,8 +1,6 @@
-//! A connection between two members that know the same key: the choice of the handshake, and frames.
+//! A connection between two members that know the same key: the handshake, and frames.
 //!
-//! The listener speaks first, with the greeting and nonce of the [`legacy`] handshake. A nonce that begins with
-//! [`TLS_OFFER`] tells the caller to start TLS instead. The legacy handshake authenticates the nonce, so nobody on the
-//! path can remove the offer.
+//! The listener speaks first, in plain text: [`GREETING`], [`TLS_OFFER`] and padding. The caller then starts TLS.
 
 use std::net::Ipv4Addr;
 
@@ -12,11 +10,14 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::error::Error;
-use super::legacy::{self, Cipher, GREETING};
 use super::message::{Frame, MESSAGE_BYTES_MAX};
 use super::tls;
 
+const GREETING: &[u8; 13] = b"roo-gossip 1\n";
+/// A member of 0.1.0 greets without it.
 const TLS_OFFER: &[u8; 8] = b"tls 1.3\n";
+/// Callers read so many more bytes, and ignore them.
+const PADDING_BYTES: usize = 24;
 /// The content type of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 22;
 /// The frames of all connections. Small ones do not count, so that heartbeats always pass.
@@ -31,74 +32,74 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for S {}
 pub(super) struct Endpoint {
     connector: TlsConnector,
     acceptor: TlsAcceptor,
-    /// `None` if TLS is required.
-    legacy: Option<legacy::Key>,
     buffers: Semaphore,
 }
 
 /// A connection whose peer has proved that it knows the key.
 pub(super) struct Channel<'a> {
     stream: Box<dyn Stream>,
-    /// `None` over TLS.
-    cipher: Option<Cipher>,
     buffers: &'a Semaphore,
 }
 
 impl Endpoint {
-    pub(super) fn new(key: &str, requires_tls: bool) -> Result<Self, rustls::Error> {
+    pub(super) fn new(key: &str) -> Result<Self, rustls::Error> {
         let (connector, acceptor) = tls::configure(key)?;
-        let legacy = (!requires_tls).then(|| legacy::Key::new(key));
-        Ok(Self { connector, acceptor, legacy, buffers: Semaphore::new(BUFFERED_BYTES_MAX) })
+        Ok(Self { connector, acceptor, buffers: Semaphore::new(BUFFERED_BYTES_MAX) })
     }
 
     /// Sends nothing at all to a peer that does not greet.
     pub(super) async fn call(&self, mut stream: impl Stream) -> Result<Channel<'_>, Error> {
-        let nonce = legacy::read_greeting(&mut stream).await?;
-        if nonce.starts_with(TLS_OFFER) {
-            // An address as the name: no SNI is sent.
-            let name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
-            return Ok(self.channel(self.connector.connect(name, stream).await?, None));
+        read_greeting(&mut stream).await?;
+        let mut offer = [0; TLS_OFFER.len() + PADDING_BYTES];
+        stream.read_exact(&mut offer).await?;
+        if !offer.starts_with(TLS_OFFER) {
+            return Err(Error::NoTls);
         }
-        let cipher = self.legacy.as_ref().ok_or(Error::TlsRequired)?.call(&mut stream, nonce).await?;
-        Ok(self.channel(stream, Some(cipher)))
+
+        // An address as the name: no SNI is sent.
+        let name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
+        Ok(self.channel(self.connector.connect(name, stream).await?))
     }
 
     pub(super) async fn accept(&self, mut stream: impl Stream) -> Result<Channel<'_>, Error> {
-        let mut nonce = legacy::random()?;
-        nonce[..TLS_OFFER.len()].copy_from_slice(TLS_OFFER);
-        stream.write_all(&[&GREETING[..], &nonce[..]].concat()).await?;
+        stream.write_all(&[&GREETING[..], TLS_OFFER, &[0; PADDING_BYTES]].concat()).await?;
         let mut stream = BufReader::with_capacity(1, stream);
         if stream.fill_buf().await?.first() == Some(&TLS_HANDSHAKE) {
-            return Ok(self.channel(self.acceptor.accept(stream).await?, None));
+            return Ok(self.channel(self.acceptor.accept(stream).await?));
         }
-        let accepted = match &self.legacy {
-            Some(key) => key.accept(&mut stream, nonce).await,
-            None => legacy::read_greeting(&mut stream).await.and(Err(Error::TlsRequired)),
-        };
-        match accepted {
-            Ok(cipher) => Ok(self.channel(stream, Some(cipher))),
-            Err(error) => {
-                legacy::refuse(&mut stream, &error).await;
-                Err(error)
-            }
-        }
+
+        // A member of 0.1.0 answers with the greeting.
+        let error = read_greeting(&mut stream).await.err().unwrap_or(Error::NoTls);
+        refuse(&mut stream, &error).await;
+        Err(error)
     }
 
-    fn channel(&self, stream: impl Stream, cipher: Option<Cipher>) -> Channel<'_> {
-        Channel { stream: Box::new(stream), cipher, buffers: &self.buffers }
+    fn channel(&self, stream: impl Stream) -> Channel<'_> {
+        Channel { stream: Box::new(stream), buffers: &self.buffers }
     }
+}
+
+async fn read_greeting(stream: &mut impl Stream) -> Result<(), Error> {
+    let mut greeting = [0; GREETING.len()];
+    stream.read_exact(&mut greeting).await?;
+    if greeting == *GREETING { Ok(()) } else { Err(Error::Protocol) }
+}
+
+/// Tells a caller without TLS why it is refused. A member of 0.1.0 logs the text after the `-`.
+async fn refuse(stream: &mut impl Stream, error: &Error) {
+    let _ = stream.write_all(format!("-{error}\n").as_bytes()).await;
+    let _ = stream.shutdown().await;
+    // Closing with unread input would reset the connection, and lose the text.
+    let _ = tokio::io::copy(&mut stream.take(4096), &mut tokio::io::sink()).await;
 }
 
 impl<'a> Channel<'a> {
     pub(super) async fn send(&mut self, frame: Frame) -> Result<(), Error> {
-        let mut bytes = frame.encode();
+        let bytes = frame.encode();
         drop(frame);
         let _buffer = self.reserve(bytes.len())?;
-        if let Some(cipher) = &mut self.cipher {
-            cipher.seal(&mut bytes)?;
-        }
         let length = u32::try_from(bytes.len()).map_err(|_| Error::TooLong(bytes.len()))?;
-        bytes = [&length.to_be_bytes()[..], &bytes[..]].concat();
+        let bytes = [&length.to_be_bytes()[..], &bytes[..]].concat();
         self.stream.write_all(&bytes).await?;
         Ok(self.stream.flush().await?)
     }
@@ -123,11 +124,7 @@ impl<'a> Channel<'a> {
         let _buffer = self.reserve(length)?;
         let mut bytes = vec![0; length];
         self.stream.read_exact(&mut bytes).await?;
-        let plain = match &mut self.cipher {
-            Some(cipher) => cipher.open(&mut bytes)?,
-            None => &mut bytes[..],
-        };
-        Frame::decode(plain).map_err(Error::Invalid)
+        Frame::decode(&bytes).map_err(Error::Invalid)
     }
 
     fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'a>, Error> {

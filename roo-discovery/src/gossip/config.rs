@@ -17,13 +17,4 @@ pub struct Config {
     pub seeds: Vec<String>,
     /// The address at which others reach this member, if it is not a local one.
     pub advertise: Option<IpAddr>,
-    /// Whether members without TLS are refused.
-    pub requires_tls: bool,
-}
-
-impl Config {
-    /// A member without seeds that accepts members without TLS.
-    pub fn new(key: String, listen: SocketAddr, fanout: usize, interval: Option<Duration>) -> Self {
-        Self { key, listen, fanout, interval, seeds: Vec::new(), advertise: None, requires_tls: false }
-    }
 }

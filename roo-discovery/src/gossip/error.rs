@@ -6,20 +6,18 @@ use super::message::MESSAGE_BYTES_MAX;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("the peer does not speak version 1 or 2 of Roo's gossip protocol; use the port of its --gossip-listen")]
+    #[error("the peer does not speak Roo's gossip protocol; use the port of its --gossip-listen")]
     Protocol,
     #[error("the gossip keys differ; set the same --gossip-key on all members")]
     WrongKey,
-    #[error("one member has --gossip-require-tls, and the other has no TLS; upgrade it")]
-    TlsRequired,
+    #[error("one member runs Roo 0.1.0, whose gossip has no TLS; upgrade that member")]
+    NoTls,
     #[error("TLS has failed: {0}")]
     Tls(rustls::Error),
     #[error("a gossip message has {0} bytes, and the limit is {MESSAGE_BYTES_MAX}")]
     TooLong(usize),
     #[error("too many large gossip messages are in flight")]
     Busy,
-    #[error("a gossip message was changed on its way")]
-    Tampered,
     #[error("{0}")]
     Invalid(String),
     #[error("the peer refused: {0}")]

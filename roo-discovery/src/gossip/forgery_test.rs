@@ -22,9 +22,9 @@ fn shop(number: u8) -> Vec<Record> {
     vec![Instance::new("shop".parse().unwrap(), "1".parse().unwrap(), address, Source::gossip()).into()]
 }
 
-fn member(number: u8, requires_proofs: bool) -> Members {
+fn member(number: u8) -> Members {
     let address = SocketAddr::from(([0, 0, 0, 0], 6298));
-    let mut members = Members::new(Rng::with_seed(0), Identity::new(&[number; 32]), address, 30_000, requires_proofs);
+    let mut members = Members::new(Rng::with_seed(0), Identity::new(&[number; 32]), address, 30_000);
     members.beat(shop(number), 0);
     members
 }
@@ -35,7 +35,7 @@ fn told(members: &mut Members, number: u8, peer: &mut Members) -> Message {
 }
 
 fn merge(members: &mut Members, entry: Entry) {
-    members.merge(&Message { from: 0, entries: vec![entry] }, ip(66), 0, 0);
+    members.merge(&Message { from: 0, entries: vec![entry] }, 0, 0);
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_member_cannot_change_the_entry_of_another() {
         |entry| entry.proof = Some(Identity::new(&[66; 32]).sign(entry.claim(), digest_of(&[]), vec![ip(1)]).into()),
     ];
     for (index, forge) in forgeries.into_iter().enumerate() {
-        let (mut victim, mut observer) = (member(1, false), member(2, false));
+        let (mut victim, mut observer) = (member(1), member(2));
         let first = told(&mut victim, 1, &mut observer);
         merge(&mut observer, first.entries[0].clone());
         victim.beat(Vec::new(), 0);
@@ -70,26 +70,23 @@ fn a_member_cannot_change_the_entry_of_another() {
 }
 
 #[test]
-fn an_unsigned_entry_gives_way_to_the_signed_one_and_is_ignored_if_tls_is_required() {
-    for requires_proofs in [false, true] {
-        let (mut victim, mut observer) = (member(1, false), member(2, requires_proofs));
-        let honest = told(&mut victim, 1, &mut observer).entries.remove(0);
-        let records = Some(Arc::new(shop(66)));
-        merge(&mut observer, Entry { heartbeat: u64::MAX, version: u64::MAX, records, proof: None, ..honest });
-        assert_eq!(observer.counts(0).legacy, u32::from(!requires_proofs));
-        let message = told(&mut victim, 1, &mut observer);
-        assert!(observer.merge(&message, ip(66), 0, 0).has_new_records);
-        assert_eq!(observer.others()[&victim.id].records.as_deref(), Some(&shop(1)));
-    }
+fn an_unsigned_entry_is_ignored_and_the_rest_of_its_message_counts() {
+    let mut signer = member(1);
+    let mut observer = member(2);
+    let mut message = told(&mut signer, 1, &mut observer);
+    message.entries.insert(0, Entry { id: 66, proof: None, ..message.entries[0].clone() });
+
+    observer.merge(&message, 0, 0);
+    assert_eq!(Vec::from_iter(observer.others().keys()), [&signer.id]);
 }
 
 #[test]
 fn a_record_stays_with_the_member_that_had_it_first() {
     for [first, second] in [[1, 3], [3, 1]] {
-        let (mut observer, mut view, mut updates) = (member(2, false), View::new(|_| false), Vec::new());
+        let (mut observer, mut view, mut updates) = (member(2), View::new(|_| false), Vec::new());
         for number in [first, second] {
-            let message = told(&mut member(number, false), number, &mut observer);
-            observer.merge(&message, ip(number), 0, 0);
+            let message = told(&mut member(number), number, &mut observer);
+            observer.merge(&message, 0, 0);
             updates.extend(view.update(&observer, false, 0));
         }
         assert_eq!(updates, [Update::Put(shop(first).remove(0), 0)]);

@@ -46,6 +46,7 @@ pub(super) struct Member {
     heartbeat: u64,
     version: u64,
     ttl_ms: u32,
+    /// `None` only for this process, until it next sends its changed state.
     proof: Option<Arc<Proof>>,
     /// Of its records as JSON.
     bytes: usize,
@@ -59,13 +60,6 @@ pub(super) struct MemberCounts {
     pub(super) alive: u32,
     pub(super) suspect: u32,
     pub(super) dead: u32,
-    /// The living members that have no TLS, or are known only through such members.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub(super) legacy: u32,
-}
-
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 /// What a message did to the table.
@@ -83,7 +77,6 @@ pub(super) struct Members {
     own_digest: Digest,
     /// The addresses at which this member can be called, oldest first.
     own_ips: Vec<IpAddr>,
-    requires_proofs: bool,
     others: BTreeMap<MemberId, Member>,
     rounds: u64,
     rng: Rng,
@@ -105,13 +98,13 @@ fn health(age: Millis, ttl_ms: u32) -> Health {
 
 impl Members {
     /// If the IP of `address` is unspecified, each peer is told the local address of the connection to it.
-    pub(super) fn new(rng: Rng, identity: Identity, address: SocketAddr, ttl_ms: u32, requires_proofs: bool) -> Self {
+    pub(super) fn new(rng: Rng, identity: Identity, address: SocketAddr, ttl_ms: u32) -> Self {
         let own_ips = Vec::from_iter(Some(address.ip()).filter(|ip| !ip.is_unspecified()));
         let (address, records) = (Some(address), Some(Arc::default()));
         let own =
             Member { address, seen: 0, records, heartbeat: 0, version: 0, ttl_ms, proof: None, bytes: 0, footprint: 0 };
         let (id, own_digest, others) = (identity.id(), digest_of(&[]), BTreeMap::new());
-        Self { id, identity, own, own_digest, own_ips, requires_proofs, others, rounds: 0, rng }
+        Self { id, identity, own, own_digest, own_ips, others, rounds: 0, rng }
     }
 
     pub(super) fn others(&self) -> &BTreeMap<MemberId, Member> {
@@ -121,7 +114,6 @@ impl Members {
     pub(super) fn counts(&self, now: Millis) -> MemberCounts {
         let mut counts = MemberCounts { alive: 1, ..MemberCounts::default() };
         for member in self.others.values().filter(|member| member.address.is_some()) {
-            counts.legacy += u32::from(member.proof.is_none() && member.health(now) != Health::Dead);
             match member.health(now) {
                 Health::Alive => counts.alive += 1,
                 Health::Suspect => counts.suspect += 1,
@@ -221,15 +213,12 @@ impl Members {
         let own = self.own_state(local);
         let theirs: Option<BTreeMap<MemberId, &Entry>> =
             answered.map(|message| message.entries.iter().map(|entry| (entry.id, entry)).collect());
-        let keeps_proofs = answered.and_then(Message::sender).is_some_and(|sender| sender.proof.is_some());
         let mut members: Vec<_> = self.others.iter().filter(|(_, member)| member.health(now) != Health::Dead).collect();
         // Records that the peer has no room for must not keep the others out of every message.
         self.rng.shuffle(&mut members);
         let mut room = RECORDS_BYTES_MAX - members.len() * PROOF_BYTES_MAX;
         let entry = |(id, member): (&MemberId, &Member)| {
-            let is_behind = |theirs: &&Entry| {
-                theirs.version < member.version || (keeps_proofs && theirs.proof.is_none() && member.proof.is_some())
-            };
+            let is_behind = |theirs: &&Entry| theirs.version < member.version || theirs.proof.is_none();
             let is_wanted = theirs.as_ref().is_some_and(|theirs| theirs.get(id).is_none_or(is_behind));
             let is_sent = is_wanted && member.bytes <= room;
             room -= if is_sent { member.bytes } else { 0 };
@@ -247,16 +236,14 @@ impl Members {
         Message { from: self.id, entries: [(&self.id, &own)].into_iter().chain(members).map(entry).collect() }
     }
 
-    /// Takes what is newer in a message from `peer`. It was written after `asked`, so ages count from then, and a
+    /// Takes what is newer in a message. It was written after `asked`, so ages count from then, and a
     /// delayed message makes nobody look younger.
-    pub(super) fn merge(&mut self, message: &Message, peer: IpAddr, asked: Millis, now: Millis) -> Merged {
+    pub(super) fn merge(&mut self, message: &Message, asked: Millis, now: Millis) -> Merged {
         let mut merged = Merged::default();
         let mut total: usize = self.others.values().map(|member| member.footprint).sum();
-        let (own, requires_proofs) = (self.id, self.requires_proofs);
-        for entry in
-            message.entries.iter().filter(|entry| entry.id != own && (entry.proof.is_some() || !requires_proofs))
-        {
-            let Some(member) = updated(self.others.get(&entry.id), entry, peer, asked, now) else { continue };
+        let own = self.id;
+        for entry in message.entries.iter().filter(|entry| entry.id != own) {
+            let Some(member) = updated(self.others.get(&entry.id), entry, asked, now) else { continue };
             let known = self.others.get(&entry.id);
             let is_new = known.is_none_or(|known| known.version != member.version || known.records != member.records);
             let (is_known, after) =
@@ -283,10 +270,9 @@ impl Members {
     }
 }
 
-/// The member after `entry`, or `None` if the entry is old, is not the member's own, or lacks the records that it needs.
-fn updated(known: Option<&Member>, entry: &Entry, peer: IpAddr, asked: Millis, now: Millis) -> Option<Member> {
-    // Any member may have made up what was known without a signature.
-    let known = known.filter(|known| known.proof.is_some() || entry.proof.is_none());
+/// The member after `entry`, or `None` if the entry is old, is not signed by the member, or lacks the records that it needs.
+fn updated(known: Option<&Member>, entry: &Entry, asked: Millis, now: Millis) -> Option<Member> {
+    let proof = entry.proof.as_deref()?;
     if known.is_some_and(|known| entry.heartbeat <= known.heartbeat) {
         return None;
     }
@@ -298,10 +284,9 @@ fn updated(known: Option<&Member>, entry: &Entry, peer: IpAddr, asked: Millis, n
         return None;
     }
 
-    let proof = entry.proof.as_deref();
     let signer = living.and_then(|known| known.proof.as_deref()).map(|known| known.key);
-    let is_own = |address: &SocketAddr| proof.is_none_or(|proof| proof.ips.contains(&address.ip()));
-    if signer.is_some_and(|key| proof.is_none_or(|proof| proof.key != key)) || !entry.address.iter().all(is_own) {
+    let is_own = |address: &SocketAddr| proof.ips.contains(&address.ip());
+    if signer.is_some_and(|key| proof.key != key) || !entry.address.iter().all(is_own) {
         return None;
     }
 
@@ -309,20 +294,15 @@ fn updated(known: Option<&Member>, entry: &Entry, peer: IpAddr, asked: Millis, n
         Some(known) => (known.records.clone(), known.bytes, known.footprint),
         None => {
             let records = entry.records.as_ref()?;
-            proof.is_none_or(|proof| proof.records == digest_of(records)).then_some(())?;
+            (proof.records == digest_of(records)).then_some(())?;
             (Some(records.clone()), message::size_of_all(records), records.iter().map(Record::footprint).sum())
         }
     };
-    proof.is_none_or(|proof| proof.is_valid(entry.id, entry.claim())).then_some(())?;
+    proof.is_valid(entry.id, entry.claim()).then_some(())?;
 
     // The first address stays, or a member with several would alternate between them.
     let kept = living.and_then(|known| known.address).filter(|address| !address.ip().is_loopback() && is_own(address));
-    let address = entry.address.map(|address| match kept {
-        Some(kept) => kept,
-        // Only a member without TLS leaves its address open.
-        None if address.ip().is_unspecified() && proof.is_none() => SocketAddr::new(peer, address.port()),
-        None => address,
-    });
+    let address = entry.address.map(|address| kept.unwrap_or(address));
 
     let Entry { heartbeat, version, ttl_ms, .. } = *entry;
     let seen = living.map_or(seen, |known| known.seen.max(seen));

@@ -17,7 +17,6 @@ mod forgery_test;
 #[doc(hidden)]
 pub mod fuzz;
 mod identity;
-mod legacy;
 mod members;
 mod message;
 mod rounds;
@@ -95,20 +94,20 @@ impl Gossip {
     ) -> Result<Self, Error> {
         let ttl_ms = u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX);
         address.set_ip(config.advertise.unwrap_or(address.ip()));
-        let identity = Identity::new(&legacy::random()?);
+
+        let mut seed = [0; 32];
+        aws_lc_rs::rand::fill(&mut seed).map_err(std::io::Error::other)?;
+        let identity = Identity::new(&seed);
         // `fastrand` seeds itself from the clock, which machines that start together may share.
         let rng = fastrand::Rng::with_seed(identity.id());
         Ok(Self {
-            endpoint: Endpoint::new(&config.key, config.requires_tls).map_err(Error::Tls)?,
+            endpoint: Endpoint::new(&config.key).map_err(Error::Tls)?,
             seeds: config.seeds.clone(),
             fanout: config.fanout,
             registry,
             own_host,
             started: Instant::now(),
-            state: Mutex::new((
-                Members::new(rng, identity, address, ttl_ms, config.requires_tls),
-                View::new(is_local_source),
-            )),
+            state: Mutex::new((Members::new(rng, identity, address, ttl_ms), View::new(is_local_source))),
             warnings: LogThrottle::new(WARNING_INTERVAL),
             translated: Mutex::default(),
         })
@@ -161,7 +160,7 @@ impl Gossip {
             self.warn(format!("{left_out} records are not gossiped: a member may publish {MEMBER_BYTES_MAX} bytes"));
         }
         self.apply(view.update(members, true, now), now);
-        let MemberCounts { alive, suspect, dead, .. } = members.counts(now);
+        let MemberCounts { alive, suspect, dead } = members.counts(now);
         for (state, count) in [("alive", alive), ("suspect", suspect), ("dead", dead)] {
             metrics::gauge!("roo_gossip_members", "state" => state).set(f64::from(count));
         }
@@ -196,7 +195,7 @@ impl Gossip {
         self.report_translation(message, peer);
         let (members, view) = &mut *self.state.lock();
         let now = self.now();
-        let merged = members.merge(message, peer, asked, now);
+        let merged = members.merge(message, asked, now);
         if merged.is_full {
             self.warn("the gossip table is full; further members are ignored".to_owned());
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 
-use super::identity::Identity;
+use super::identity::{Identity, digest_of};
 use super::members::{MemberCounts, Members, Millis};
 use super::message::{Entry, MEMBERS_MAX, Message};
 use super::view::{Update, View};
@@ -29,8 +29,6 @@ struct Process {
     percent: Millis,
     /// Only processes on the same side reach each other.
     side: u8,
-    /// Whether it neither sends nor keeps signatures.
-    is_legacy: bool,
 }
 
 struct Network {
@@ -65,17 +63,9 @@ impl Process {
 
     fn merge(&mut self, message: &Message, time: Millis) {
         let now = self.now(time);
-        let message = self.understood(message.clone());
-        if self.members.merge(&message, address(0).ip(), now, now).has_new_records {
+        if self.members.merge(message, now, now).has_new_records {
             self.show(now);
         }
-    }
-
-    fn understood(&self, mut message: Message) -> Message {
-        if self.is_legacy {
-            message.entries.iter_mut().for_each(|entry| entry.proof = None);
-        }
-        message
     }
 
     fn show(&mut self, now: Millis) {
@@ -103,7 +93,7 @@ impl Network {
         let ttl_ms = u32::try_from(TTL_ROUNDS * 1000).unwrap();
         let identity = Identity::new(&std::array::from_fn(|_| self.rng.u8(..)));
         let mut process = Process {
-            members: Members::new(self.rng.fork(), identity, address(index), ttl_ms, false),
+            members: Members::new(self.rng.fork(), identity, address(index), ttl_ms),
             view: View::new(|_| false),
             records: vec![record(service)],
             heard: BTreeSet::new(),
@@ -111,7 +101,6 @@ impl Network {
             offset: self.rng.i64(-1_000_000_000_000..1_000_000_000_000),
             percent: self.rng.i64(90..=110),
             side: 0,
-            is_legacy: false,
         };
         process.beat(self.time);
         self.processes.insert(index, process);
@@ -151,7 +140,6 @@ impl Network {
     fn send(&mut self, from: usize, answered: Option<&Message>) -> Option<Message> {
         let now = self.processes[&from].now(self.time);
         let message = self.at(from).members.message(answered, address(from).ip(), now);
-        let message = self.processes[&from].understood(message);
         (self.rng.f64() >= self.loss).then_some(message)
     }
 
@@ -180,11 +168,9 @@ impl Network {
 
 #[test]
 fn a_change_reaches_everybody_in_a_logarithmic_number_of_rounds() {
-    for (count, seeds) in [(4_usize, 10), (32, 5), (128, 1)] {
+    for (count, seeds) in [(4_usize, 10), (32, 5), (64, 1)] {
         for seed in 0..seeds {
             let (mut network, rounds_max) = (Network::new(seed, count), count.ilog2() as usize + 1);
-            // Checking the signatures of so many would take long, and changes no decision.
-            network.processes.values_mut().for_each(|process| process.is_legacy = count > 100);
             network.converge(rounds_max, seed);
             network.processes.remove(&0);
             network.at(1).records = vec![record("new"), record("s0")];
@@ -208,10 +194,9 @@ fn lost_messages_and_skewed_clocks_expire_nobody() {
 }
 
 #[test]
-fn a_mesh_is_upgraded_member_by_member_and_nothing_is_lost() {
+fn a_mesh_is_restarted_member_by_member_and_nothing_is_lost() {
     for seed in 0..3 {
         let mut network = Network::new(seed, 12);
-        network.processes.values_mut().for_each(|process| process.is_legacy = true);
         network.converge(5, seed);
         for index in 0..12 {
             network.start(index, &format!("s{index}"));
@@ -223,10 +208,7 @@ fn a_mesh_is_upgraded_member_by_member_and_nothing_is_lost() {
         }
         (0..TTL_ROUNDS).for_each(|_| network.round());
         let counts = |process: &Process| process.members.counts(process.now(network.time));
-        assert!(
-            network.processes.values().map(counts).all(|counts| (counts.alive, counts.legacy) == (12, 0)),
-            "{seed}"
-        );
+        assert!(network.processes.values().map(counts).all(|counts| counts.alive == 12), "{seed}");
     }
 }
 
@@ -258,10 +240,7 @@ fn the_dead_are_suspected_then_expire_and_replays_do_not_bring_them_back() {
             assert!(showing.is_subset(&before), "seed {seed}: resurrected in round {round}");
             let process = &network.processes[&1];
             let counts = process.members.counts(process.now(network.time));
-            assert!(
-                round != 20
-                    || (counts == MemberCounts { alive: 7, suspect: 1, dead: 0, legacy: 0 } && showing.len() == 7)
-            );
+            assert!(round != 20 || (counts == MemberCounts { alive: 7, suspect: 1, dead: 0 } && showing.len() == 7));
             assert!(round < TTL_ROUNDS + 6 || showing.is_empty(), "seed {seed}: still shown in round {round}");
         }
         network.at(2).records.clear();
@@ -307,19 +286,34 @@ fn a_record_removed_here_does_not_return_from_an_older_copy() {
     assert_eq!(network.showing("s0"), [0].into(), "the other member still has it");
 }
 
+/// The first entry of a member without records. Each number gives another member.
+fn signed_entry(number: u64) -> Entry {
+    let mut seed = [0; 32];
+    seed[..8].copy_from_slice(&number.to_be_bytes());
+    let identity = Identity::new(&seed);
+
+    let entry = Entry {
+        id: identity.id(),
+        address: Some(address(1)),
+        heartbeat: 1,
+        version: 1,
+        age_ms: 0,
+        ttl_ms: 1000,
+        records: Some(Arc::default()),
+        proof: None,
+    };
+    let proof = identity.sign(entry.claim(), digest_of(&[]), vec![address(1).ip()]);
+    Entry { proof: Some(proof.into()), ..entry }
+}
+
 #[test]
 fn the_table_is_bounded_and_the_dead_make_room() {
-    let entry = |id| {
-        let records = Some(Arc::default());
-        Entry { id, address: Some(address(1)), heartbeat: 1, version: 1, age_ms: 0, ttl_ms: 1000, records, proof: None }
-    };
-    let message = |ids: std::ops::Range<u64>| Message { from: 1, entries: ids.map(entry).collect() };
-    let (mut members, peer) =
-        (Members::new(Rng::with_seed(0), Identity::new(&[0; 32]), address(0), 1000, false), address(1).ip());
-    assert!(members.merge(&message(0..3000), peer, 0, 0).is_full);
-    assert_eq!(members.message(None, peer, 0).entries.len(), MEMBERS_MAX);
+    let message = |numbers: std::ops::Range<u64>| Message { from: 1, entries: numbers.map(signed_entry).collect() };
+    let mut members = Members::new(Rng::with_seed(0), Identity::new(&[0xff; 32]), address(0), 1000);
+    assert!(members.merge(&message(0..3000), 0, 0).is_full);
+    assert_eq!(members.message(None, address(1).ip(), 0).entries.len(), MEMBERS_MAX);
     members.beat(Vec::new(), 1000);
-    assert!(!members.merge(&message(5000..5010), peer, 1000, 1000).is_full);
+    assert!(!members.merge(&message(5000..5010), 1000, 1000).is_full);
     assert_eq!((members.counts(1000).alive, members.others().len()), (11, MEMBERS_MAX - 1));
-    assert!(!members.merge(&message(6000..6001), peer, 0, 1000).has_new_records, "it was delayed for its whole TTL");
+    assert!(!members.merge(&message(6000..6001), 0, 1000).has_new_records, "it was delayed for its whole TTL");
 }

@@ -130,7 +130,6 @@ fn each_wrong_value_is_refused() {
         ("gossip-seeds", "a:b"),
         ("gossip-listen", "nowhere"),
         ("gossip-advertise", "10.0.0.7:6298"),
-        ("gossip-require-tls", "perhaps"),
         ("gossip-fanout", "0"),
         ("gossip-interval", "10s"),
         ("https", "nowhere"),

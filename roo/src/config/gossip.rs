@@ -8,7 +8,7 @@ use roo_discovery::gossip::Config as GossipConfig;
 
 use super::source::Surroundings;
 use super::{Reader, duration, words};
-use crate::input::{address, boolean, quote, text};
+use crate::input::{address, quote, text};
 
 const PORT: u16 = 6298;
 const FANOUT_MAX: usize = 16;
@@ -25,7 +25,6 @@ pub(super) fn read(reader: &mut Reader<'_>, ttl: Duration) -> Option<GossipConfi
     let parse_listen = |text: &str| address::listen(text, Ipv4Addr::UNSPECIFIED.into());
     let listen = reader.read("gossip-listen", parse_listen);
     let advertise = reader.read("gossip-advertise", advertise);
-    let requires_tls = reader.value("gossip-require-tls", boolean);
     let fanout = reader.value("gossip-fanout", fanout);
     let longest = ttl / ROUNDS_PER_TTL_MIN;
     let interval = reader.read("gossip-interval", |text| interval(text, longest));
@@ -35,9 +34,7 @@ pub(super) fn read(reader: &mut Reader<'_>, ttl: Duration) -> Option<GossipConfi
     }
     let listen = listen.unwrap_or_else(|| reader.default("gossip-listen", parse_listen));
     let interval = interval.unwrap_or(Some(reader.default("gossip-interval", duration).min(longest)));
-    let mut config = GossipConfig::new(key?, listen, fanout, interval);
-    (config.seeds, config.advertise, config.requires_tls) = (seeds.unwrap_or_default(), advertise, requires_tls);
-    Some(config)
+    Some(GossipConfig { key: key?, listen, fanout, interval, seeds: seeds.unwrap_or_default(), advertise })
 }
 
 fn key(text: &str) -> Result<String, String> {

@@ -427,8 +427,6 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default(":6298"),
     DISCOVERY.setting("gossip-advertise", "IP", "The address at which other gossip members reach this one, behind NAT")
         .text().if_unset("the local one"),
-    DISCOVERY.setting("gossip-require-tls", "BOOL", "Refuse gossip members of releases without TLS")
-        .switch(),
     DISCOVERY.setting("gossip-fanout", "N", "Members to call in each round of gossip")
         .default("3"),
     DISCOVERY.setting("gossip-interval", "TIME", "Time between rounds of gossip, or `off`")

@@ -3,6 +3,7 @@
 mod agent;
 mod cluster;
 mod gossip;
+mod gossip_caller;
 mod gossip_trust;
 mod hound_dog;
 mod limits;
