@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 /// The calls that serve a topic, up to the topic's argument.
-const SERVING_CALLS: [&str; 2] = [".serve_calls(", "calls::serve(monitor,"];
+const SERVING_CALLS: [&str; 3] = [".serve_calls(", "calls::serve(monitor,", "calls::serve_json(monitor,"];
 
 #[derive(Deserialize)]
 struct Samples {

@@ -1,4 +1,8 @@
-//! Typed calls between nodes. Messages are in postcard: a change of their types needs a new topic.
+//! Typed calls between nodes.
+//!
+//! A new topic uses [`serve_json`] and [`ask_json`], with structs as messages. Such a message can gain a field that has a
+//! default. The other topics are in postcard, which is positional: any change of their types needs a new topic.
+//!
 //! Each topic has a sample in `tests/fixtures/topics`.
 
 use std::collections::HashMap;
@@ -72,8 +76,50 @@ impl<T> NodeResponses<T> {
     }
 }
 
-/// Answers the calls of `topic` with `handler`.
+/// How the messages of a topic are encoded.
+#[derive(Clone, Copy)]
+enum Format {
+    Json,
+    Postcard,
+}
+
+impl Format {
+    fn encode(self, message: &impl Serialize) -> Result<Bytes, String> {
+        match self {
+            Self::Json => serde_json::to_vec(message).map(Bytes::from).map_err(|error| error.to_string()),
+            Self::Postcard => postcard::to_stdvec(message).map(Bytes::from).map_err(|error| error.to_string()),
+        }
+    }
+
+    fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, String> {
+        match self {
+            Self::Json => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
+            Self::Postcard => postcard::from_bytes(bytes).map_err(|error| error.to_string()),
+        }
+    }
+}
+
+/// Answers the calls of `topic`, whose messages are in postcard, with `handler`.
 pub(super) fn serve<Q, A, F>(monitor: &Arc<Monitor>, topic: &'static str, handler: fn(Arc<Monitor>, Q) -> F)
+where
+    Q: DeserializeOwned + Send + 'static,
+    A: Serialize,
+    F: Future<Output = A> + Send + 'static,
+{
+    serve_in(Format::Postcard, monitor, topic, handler);
+}
+
+/// As [`serve`], for messages in JSON.
+pub(super) fn serve_json<Q, A, F>(monitor: &Arc<Monitor>, topic: &'static str, handler: fn(Arc<Monitor>, Q) -> F)
+where
+    Q: DeserializeOwned + Send + 'static,
+    A: Serialize,
+    F: Future<Output = A> + Send + 'static,
+{
+    serve_in(Format::Json, monitor, topic, handler);
+}
+
+fn serve_in<Q, A, F>(format: Format, monitor: &Arc<Monitor>, topic: &'static str, handler: fn(Arc<Monitor>, Q) -> F)
 where
     Q: DeserializeOwned + Send + 'static,
     A: Serialize,
@@ -85,13 +131,14 @@ where
         let monitor = weak.upgrade();
         async move {
             let monitor = monitor.ok_or("the node is stopping")?;
-            let question = postcard::from_bytes(&request).map_err(|error| format!("invalid request: {error}"))?;
+            let question = format.decode(&request).map_err(|error| format!("invalid request: {error}"))?;
             let answer = handler(monitor, question).await;
-            postcard::to_stdvec(&answer).map(Bytes::from).map_err(|error| error.to_string())
+            format.encode(&answer)
         }
     });
 }
 
+/// Calls one node, for a topic whose messages are in postcard.
 pub(super) async fn ask<A: DeserializeOwned>(
     store: &Store,
     node: NodeId,
@@ -99,9 +146,31 @@ pub(super) async fn ask<A: DeserializeOwned>(
     question: &impl Serialize,
     timeout: Duration,
 ) -> Result<A, CallError> {
-    let invalid = |error: postcard::Error| CallError::Failed { reason: format!("invalid message: {error}") };
-    let request = postcard::to_stdvec(question).map_err(invalid)?;
-    postcard::from_bytes(&store.call(node, topic, request.into(), timeout).await?).map_err(invalid)
+    ask_in(Format::Postcard, store, node, topic, question, timeout).await
+}
+
+/// As [`ask`], for messages in JSON.
+pub(super) async fn ask_json<A: DeserializeOwned>(
+    store: &Store,
+    node: NodeId,
+    topic: &str,
+    question: &impl Serialize,
+    timeout: Duration,
+) -> Result<A, CallError> {
+    ask_in(Format::Json, store, node, topic, question, timeout).await
+}
+
+async fn ask_in<A: DeserializeOwned>(
+    format: Format,
+    store: &Store,
+    node: NodeId,
+    topic: &str,
+    question: &impl Serialize,
+    timeout: Duration,
+) -> Result<A, CallError> {
+    let invalid = |error| CallError::Failed { reason: format!("invalid message: {error}") };
+    let request = format.encode(question).map_err(invalid)?;
+    format.decode(&store.call(node, topic, request, timeout).await?).map_err(invalid)
 }
 
 /// Calls all nodes at once, this one included.

@@ -22,7 +22,7 @@ pub(crate) struct Finding {
     pub(crate) subject: Option<String>,
     pub(crate) message: String,
     pub(crate) fix: String,
-    /// Set if an administrator may accept it. Nodes do not send the ID, so the node that asks them sets it.
+    /// Set if an administrator may accept it. A message in postcard has no ID, and one in JSON uses [`with_ids`].
     #[serde(skip)]
     pub(crate) id: Option<String>,
 }
@@ -43,6 +43,13 @@ impl Finding {
 
     pub(super) fn problem(&self) -> Problem {
         Problem { cause: self.message.clone(), fix: self.fix.clone() }
+    }
+
+    /// Whether only the IDs may differ.
+    pub(super) fn is_same_problem(&self, other: &Self) -> bool {
+        let Self { check, severity, subject, message, fix, id: _ } = other;
+        (&self.check, &self.severity, &self.subject, &self.message, &self.fix)
+            == (check, severity, subject, message, fix)
     }
 
     pub(super) fn about(self, subject: impl ToString) -> Self {
@@ -79,17 +86,17 @@ impl From<&Finding> for ListedFinding {
     }
 }
 
-/// Writes and reads findings with their IDs, as the API lists them.
-mod with_ids {
+/// Writes and reads findings with their IDs, as the API lists them and as nodes send them in JSON.
+pub(super) mod with_ids {
     use serde::{Deserialize, Deserializer, Serializer};
 
     use super::{Finding, ListedFinding};
 
-    pub(super) fn serialize<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(findings.iter().map(ListedFinding::from))
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Finding>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Finding>, D::Error> {
         let listed = Vec::<ListedFinding>::deserialize(deserializer)?;
         Ok(listed.into_iter().map(|ListedFinding { finding, id }| Finding { id, ..finding }).collect())
     }

@@ -5,41 +5,33 @@ mod exposure;
 mod links;
 mod names;
 mod path;
+mod previous_release;
 mod published;
 mod relays;
+mod report;
 mod slow_disk;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use roo_kv::{Peers, Status};
 use roo_proxy::{HostName, RuleFinding, Scheme};
-use rustix::process::{Resource, getrlimit};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use self::exposure::Exposure;
-use self::links::Link;
 pub(crate) use self::published::UnpublishedPort;
 pub(super) use self::published::read as read_published_ports;
 pub(super) use self::relays::with_id as with_relay_id;
+use self::report::Report;
 use super::accepted::Acceptances;
 use super::attention::Attention;
-use super::calls::{self, Node};
 use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection, attention};
 use crate::cli::output::counted;
 use crate::config::{Config, DockerAt};
-use crate::features::routes::{self, web_root};
+use crate::features::routes;
 use crate::model::check::Check;
-use crate::process::fd_limit;
-
-/// The question is whether to probe the links to other nodes, and the answer is a [`Report`].
-const TOPIC: &str = "doctor/1";
-/// Longer than the probes of a node take.
-const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// What the checks need of this node's configuration.
 pub(super) struct Settings {
@@ -137,6 +129,18 @@ impl Results {
         self.notes.push((check, "skipped", reason.into()));
     }
 
+    /// Adds the nodes' findings. All tasks of a service report the same ports and files, and each of those is added once.
+    fn add_once(&mut self, mut findings: Vec<Finding>) {
+        // A node of 0.11.0 reports some of them without an ID. The copy with an ID can be accepted, so it is added first.
+        findings.sort_by_key(|finding| finding.id.is_none());
+
+        for finding in findings {
+            if !self.findings.iter().any(|known| known.is_same_problem(&finding)) {
+                self.findings.push(finding);
+            }
+        }
+    }
+
     fn of(&self, check: Check) -> CheckResult {
         if let Some(failed) = CheckResult::failed(check, &self.findings) {
             return failed;
@@ -150,43 +154,10 @@ impl Results {
     }
 }
 
-/// What one node has found.
-#[derive(Serialize, Deserialize)]
-struct Report {
-    links: Vec<Link>,
-    exposure: Exposure,
-    descriptors: Option<Finding>,
-    slow_disk: Option<Finding>,
-    unpublished_ports: Vec<Finding>,
-    /// Nodes of 0.10.0 and earlier send this list empty, under another name, and do not read it.
-    #[serde(rename = "unresolved")]
-    relayed_visitors: Vec<Finding>,
-    web_roots: Vec<Finding>,
-}
-
-impl Report {
-    /// The findings that the node has made itself, with the IDs that it has not sent.
-    fn into_findings(self) -> Vec<Finding> {
-        let mut findings = Vec::from_iter(self.unpublished_ports.into_iter().map(published::with_id));
-        findings.extend(self.relayed_visitors.into_iter().map(relays::with_id));
-        findings.extend(self.web_roots.into_iter().map(|finding| finding.acceptable(Some("link"))));
-        findings.extend(self.slow_disk.map(|finding| finding.acceptable(Some("slow"))));
-        findings.extend(self.descriptors.map(|finding| finding.acceptable(None)));
-        findings
-    }
-}
-
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     links::serve(monitor);
-    calls::serve(monitor, TOPIC, |monitor, probes_links: bool| async move {
-        let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
-        let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };
-        let (links, exposure, web_roots) = tokio::join!(links, Exposure::read(&monitor), web_roots(&monitor));
-        let unpublished_ports = monitor.unpublished_ports().iter().map(UnpublishedPort::finding).collect();
-        let slow_disk = slow_disk::check(&monitor);
-        let relayed_visitors = Vec::from_iter(monitor.relayed_visitor());
-        Report { links, exposure, descriptors, slow_disk, unpublished_ports, relayed_visitors, web_roots }
-    });
+    report::serve(monitor);
+    previous_release::serve(monitor);
 }
 
 impl Monitor {
@@ -216,7 +187,7 @@ impl Monitor {
     async fn run_checks(&self, skip: &[Check]) -> Results {
         let probes_links = links::CHECKS.iter().any(|check| !skip.contains(check));
         let names = async { if skip.contains(&Check::Dns) { Results::default() } else { names::check(self).await } };
-        let reports = calls::ask_all::<Report>(&self.store, TOPIC, &probes_links, TIMEOUT);
+        let reports = report::ask_all(&self.store, probes_links);
         let attention = async {
             if !skip.contains(&Check::Instances) {
                 self.connect_on_all_nodes().await;
@@ -243,12 +214,7 @@ impl Monitor {
         let reports = reports.answered;
         links::check(&status, &reports, &mut results);
         exposure::check(&reports, self.api_lock.is_locked(), &mut results);
-        for finding in reports.into_iter().flat_map(|(_, report)| report.into_findings()) {
-            // All tasks of a service report the same ports and files.
-            if !results.findings.contains(&finding) {
-                results.findings.push(finding);
-            }
-        }
+        results.add_once(reports.into_iter().flat_map(|(_, report)| report.findings).collect());
 
         // Without the findings of their routes, the outages are reported by service.
         if skip.contains(&Check::Instances) {
@@ -264,15 +230,6 @@ impl Monitor {
         skip.iter().for_each(|check| results.skip(*check, "as requested"));
         results
     }
-}
-
-/// A finding for each link that needs attention on this node.
-async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
-    let state = monitor.routes.state();
-    let rules = state.rules().collect();
-    let finding =
-        |it: web_root::WebRootProblem| Finding::new(Check::Route, Severity::Warning, it.message, it.fix).about(it.rule);
-    web_root::check_on_node(&monitor.control, &state.table, rules).await.into_iter().map(finding).collect()
 }
 
 /// A finding for each excepted path at which a script runs without the policy. That may be intended, so it needs no attention.
@@ -307,35 +264,19 @@ fn voters(status: &Status) -> Option<Finding> {
     })
 }
 
-fn descriptors(node: &Node, connections: u64) -> Option<Finding> {
-    let limit = getrlimit(Resource::Nofile).current?;
-    // Listing the directory takes a descriptor itself.
-    let open = match std::fs::read_dir("/proc/self/fd") {
-        Ok(entries) => entries.count() as u64,
-        Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => limit,
-        Err(_) => 0,
-    };
-    let (clients, is_exhausted) = (fd_limit::clients_within(limit), open >= limit / 10 * 9);
-    let message = if is_exhausted {
-        format!("{node} has {open} of {limit} file descriptors open")
-    } else if clients < connections {
-        format!("{node} may open {limit} files, enough for about {clients} of {connections} concurrent clients")
-    } else {
-        return None;
-    };
-    let fix = format!(
-        "raise the limit to {} (`ulimit -Hn`, systemd's LimitNOFILE=, `ulimits:` in a Compose file), or lower --connections",
-        fd_limit::needed_for(connections).max(2 * open)
-    );
-    Some(Finding::new(Check::Descriptors, Severity::error_if(is_exhausted), message, fix).about(node.id))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn messages_match_their_samples() {
-        crate::store::topic_samples::check::<bool, Report>(TOPIC);
+    fn a_finding_that_several_nodes_report_is_listed_once_with_its_id() {
+        let without_id =
+            Finding::new(Check::Port, Severity::Warning, "not published", "publish it").about("0.0.0.0:80");
+        let with_id = without_id.clone().acceptable(None);
+        assert!(with_id.id.is_some());
+
+        let mut results = Results::default();
+        results.add_once(vec![without_id, with_id.clone(), with_id.clone()]);
+        assert_eq!(results.findings, [with_id]);
     }
 }

@@ -30,18 +30,12 @@ impl UnpublishedPort {
         format!("{}; {}", self.message, self.fix)
     }
 
+    /// The ID has no IP address, since Docker publishes a port for all addresses of the container.
     pub(crate) fn finding(&self) -> Finding {
-        with_id(Finding::new(Check::Port, self.severity, &self.message, &self.fix).about(self.address))
+        let port = format!("{}/{}", self.address.port(), protocol_of(self.listener));
+        let id = Check::Port.finding_id(None, Some(&port));
+        Finding::new(Check::Port, self.severity, &self.message, &self.fix).about(self.address).acceptable_as(id)
     }
-}
-
-/// The ID has no IP address, since Docker publishes a port for all addresses of the container. Nodes send the protocol only in
-/// the message.
-pub(super) fn with_id(finding: Finding) -> Finding {
-    let port = finding.subject.as_deref().and_then(|address| address.rsplit(':').next()).unwrap_or_default();
-    let protocol = if finding.message.contains(&format!("{port}/udp")) { "udp" } else { "tcp" };
-    let id = Check::Port.finding_id(None, Some(&format!("{port}/{protocol}")));
-    finding.acceptable_as(id)
 }
 
 /// Asks Docker until it has said which ports this container has, and which relays forward to them.
