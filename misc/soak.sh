@@ -74,22 +74,15 @@ beside() {
   ROO_RELEASED_BIN=$PWD/target/released/$1.bin cargo_test --test e2e -- --ignored "$2"
 }
 
-# Each earlier release beside the current binary, or only the commits in ROO_RELEASES (separated by spaces or commas).
+# A rolling upgrade from the previous release, and the refusal of the release before that.
 released() {
-  local commits commit selected=${ROO_RELEASES:-4b42354 407ebbe1 e8466bc0 874dbade d9457f92 d56c19d6 db117f2e c35e6ec1 70af5936 590d6b23}
-  read -ra commits <<<"${selected//,/ }"
-  for commit in "${commits[@]}"; do
-    case $commit in
-      # The first release announces no feature level, and has its own test.
-      *) beside "$commit" feature_level::rolling:: ;;
-    esac || return
-  done
+  beside 10277ea4 feature_level::rolling:: && beside 590d6b23 feature_level::skipped_release::
 }
 
 # The package under systemd and the image on a current Docker, each upgraded from the last release.
 shipped() {
-  local old=$PWD/target/released/590d6b23
-  build_release 590d6b23 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
+  local old=$PWD/target/released/10277ea4
+  build_release 10277ea4 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.

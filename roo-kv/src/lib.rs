@@ -22,6 +22,7 @@
 //!     dead_after: Duration::ZERO,
 //!     voters_max: VotersMax::default(),
 //!     is_negligible: |_| false,
+//!     feature_level: roo_kv::FEATURE_LEVEL,
 //! })
 //! .await?;
 //! store.status_changes().wait_for(Status::is_ready).await?;
@@ -88,23 +89,22 @@ pub use node::disk_usage::{Footprint, SnapshotFootprint};
 pub use peer::identity::belongs_to_cluster;
 pub use secret::keyring::{Keyring, Secrets};
 pub use secret::seal::Sealer;
-pub use secret::{SECRET_CHARS_MIN, Secret, SecretId};
+pub use secret::{Secret, SecretId};
 pub use store::Store;
 pub use store::config::Config;
 pub use store::damage::other_members;
 pub use types::call::{CALL_BYTES_MAX, CallError};
 pub use types::error::{Error, RescueError, RestoreError, SealError, SecretError, StartError};
-pub use types::event::{Batch, Event, FORMS, SharedBatch, WatchError};
+pub use types::event::{Batch, Event, SharedBatch, WatchError};
 pub use types::id::{ClusterId, LeaseId, NodeId, ParseIdError, Revision};
 pub use types::key::{KEY_BYTES_MAX, Key, KeyError};
 pub use types::lease::{Lease, LeasePage};
-pub use types::level::{FEATURE_LEVEL, FeatureLevels, LevelError, MemberLevel};
+pub use types::level::{FEATURE_LEVEL, FeatureLevels, LevelError, MemberLevel, OLD_RELEASE_FIX, OLDEST_LEVEL};
 pub use types::membership::{ChangeError, MemberChange, Peers, Placement, VotersMax};
 pub use types::status::{Member, Phase, Remedy, Role, Status};
 pub use types::txn::{
-    Compare, Entry, Expect, Fact, Op, OpResult, Operator, PAGE_BYTES_MAX, PAGE_ENTRIES_MAX, Page, PutOptions,
-    ReadLevel, Scan, TXN_BYTES_MAX, TXN_DELETES_MAX, TXN_OPS_MAX, TXN_RESULT_BYTES_MAX, Test, Txn, TxnOutcome,
-    VALUE_BYTES_MAX,
+    Compare, Entry, Expect, Fact, Op, OpResult, Operator, PAGE_ENTRIES_MAX, Page, PutOptions, ReadLevel, Scan,
+    TXN_BYTES_MAX, TXN_OPS_MAX, Test, Txn, TxnOutcome, VALUE_BYTES_MAX,
 };
 pub use types::wait::{Installation, Wait};
 pub use view::follow::{Follow, Since};

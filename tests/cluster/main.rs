@@ -63,6 +63,7 @@ impl Place {
             dead_after: Duration::ZERO,
             voters_max: VotersMax::default(),
             is_negligible: |key| key.starts_with("own/"),
+            feature_level: roo_kv::FEATURE_LEVEL,
         }
     }
 
@@ -494,6 +495,7 @@ async fn node_in_a_process() {
         dead_after: Duration::ZERO,
         voters_max: VotersMax::default(),
         is_negligible: |_| false,
+        feature_level: roo_kv::FEATURE_LEVEL,
     };
     let store = Store::start(config).await.unwrap();
     println!("\nlistening on {address}");

@@ -7,7 +7,7 @@ use roo_kv::{Existing, RestoreError, RestoreOptions, RestorePolicy};
 use super::*;
 
 /// Decides by the value.
-struct ByValue;
+pub(super) struct ByValue;
 
 impl RestorePolicy for ByValue {
     fn is_stale(&self, _: &Key, value: &[u8]) -> bool {
@@ -44,7 +44,7 @@ async fn a_policy_leaves_out_replaces_keeps_and_refuses() {
             sealer: Secret::from_text(SECRET).unwrap().sealer(),
             without_sealed: false,
         };
-        new.restore_with(old.backup().await.unwrap().1, options, Arc::new(ByValue)).await
+        new.restore(old.backup().await.unwrap().1, options, Arc::new(ByValue)).await
     };
     assert_eq!(restore().await, Err(RestoreError::NotEmpty { key: key("own/site/d") }));
     assert!(!new.was_recovered());
@@ -69,8 +69,9 @@ async fn leases_are_those_of_the_backup_as_soon_as_a_restore_returns() {
     const FORMER_TTL: Duration = Duration::from_secs(900);
     let places = [Place::new(), Place::new(), Place::new()];
     let [old, without_leases, with_leases] = &places;
-    let at_level_8 =
-        async |place: &Place| Store::start_at_level(place.config(listen(), Peers::Alone), 8).await.unwrap();
+    let at_level_8 = async |place: &Place| {
+        Store::start(Config { feature_level: 8, ..place.config(listen(), Peers::Alone) }).await.unwrap()
+    };
     let old = at_level_8(old).await;
     ready(&old).await;
     let restored = old.lease_grant(BACKUP_TTL).await.unwrap();
@@ -88,7 +89,7 @@ async fn leases_are_those_of_the_backup_as_soon_as_a_restore_returns() {
 
         let sealer = Secret::from_text(SECRET).unwrap().sealer();
         let options = RestoreOptions { own: vec![], counted: vec![], sealed: vec![], sealer, without_sealed: false };
-        new.restore(old.backup().await.unwrap().1, options).await.unwrap();
+        new.restore(old.backup().await.unwrap().1, options, Arc::new(ByValue)).await.unwrap();
 
         let (renewed, described) = tokio::join!(new.lease_keep_alive(restored), new.lease(restored));
         assert_eq!(renewed, Ok(BACKUP_TTL));

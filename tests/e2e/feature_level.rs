@@ -2,9 +2,10 @@
 
 mod host;
 mod rolling;
+mod skipped_release;
 
 use http::Method;
-use roo_kv::FEATURE_LEVEL;
+use roo_kv::{FEATURE_LEVEL, OLDEST_LEVEL};
 use serde_json::{Value, json};
 
 use crate::support::api::Answer;
@@ -20,10 +21,16 @@ async fn protect(node: &Node, upstream: &str) -> Result<Answer> {
     node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:shop.test:http/admin/", route.to_string()).await
 }
 
-/// Waits until `node` refuses a protected path and names exactly the nodes at `lagging` as the reason.
+/// Tries to write a route with a field that the previous release does not understand.
+async fn write_new_field(node: &Node) -> Result<Answer> {
+    let route = json!({ "to": "http://127.0.0.1:9", "health": { "path": "/", "skip_standby": true }, "standby": "http://127.0.0.1:10" });
+    node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:new.test:http", route.to_string()).await
+}
+
+/// Waits until `node` refuses a new field and names exactly the nodes at `lagging` as the reason.
 async fn is_refused_because_of(node: &Node, lagging: &[&Node]) -> Result<()> {
     until("the refusal names the lagging nodes", async || {
-        let answer = protect(node, "http://127.0.0.1:9").await?;
+        let answer = write_new_field(node).await?;
         assert!(!answer.status.is_success(), "the rule was accepted");
         let text = answer.text();
         ensure!(answer.status == 409 && text.contains("feature-level"), "{text}");
@@ -48,17 +55,18 @@ async fn a_node_that_is_held_back_keeps_new_rules_and_backups_out_until_it_is_re
     let context = Context::new();
     let mut single = Start::new(&context, "single").secret()?.spawn().await?;
     single.ready().await?;
-    ensure!(protect(&single, "http://127.0.0.1:9").await?.status.is_success(), "a new node is at its level when ready");
+    ensure!(write_new_field(&single).await?.status.is_success(), "a new node is at its level when ready");
     let backup = context.path("newest.backup").display().to_string();
     ok(&single, &["backup", &backup]).await?;
     single.stop().await?;
 
     let starts = Cluster::plan(&context, 2, &[])?;
-    let held = starts[1].clone().environment("ROO_FEATURE_LEVEL", "1");
+    // A pin that is left from an earlier upgrade counts as the oldest level.
+    let held = starts[1].clone().environment("ROO_FEATURE_LEVEL", "7");
     let mut nodes = [starts[0].spawn().await?, held.spawn().await?];
     formed(&nodes).await?;
     is_refused_because_of(&nodes[0], &[&nodes[1]]).await?;
-    nodes[0].route("shop.test:http", "http://127.0.0.1:9").await?;
+    ensure!(protect(&nodes[0], "http://127.0.0.1:9").await?.status.is_success());
     let refusal = text(&roo(Some(&nodes[0]), &["restore", &backup]).await?);
     ensure!(
         refusal.contains(&format!("needs feature level {FEATURE_LEVEL}"))
@@ -67,16 +75,20 @@ async fn a_node_that_is_held_back_keeps_new_rules_and_backups_out_until_it_is_re
     );
 
     let status = ok(&nodes[0], &["status"]).await?;
-    ensure!(status.contains("\nlevel:        1\n") && status.contains(&format!(", level {FEATURE_LEVEL}")), "{status}");
+    ensure!(
+        status.contains(&format!("\nlevel:        {OLDEST_LEVEL}\n"))
+            && status.contains(&format!(", level {FEATURE_LEVEL}")),
+        "{status}"
+    );
     let (table, rows) = (ok(&nodes[0], &["node", "ls"]).await?, nodes[0].api.get("/roo/v1/nodes").await?.json()?);
-    for (node, level) in nodes.iter().zip([FEATURE_LEVEL, 1]) {
+    for (node, level) in nodes.iter().zip([FEATURE_LEVEL, OLDEST_LEVEL]) {
         let address = node.raft.to_string();
         let line = table.lines().find(|line| line.contains(&address));
         ensure!(line.is_some_and(|line| line.split_whitespace().nth(4) == Some(&level.to_string())), "{table}");
         let is_row = |row: &Value| row["address"] == address.as_str() && row["feature_level"] == level;
         ensure!(rows.as_array().is_some_and(|rows| rows.iter().any(is_row)), "{rows}");
         let metrics = node.api.get("/metrics").await?.text();
-        for line in ["roo_cluster_feature_level 1".to_owned(), format!("roo_node_feature_level {level}")] {
+        for line in [format!("roo_cluster_feature_level {OLDEST_LEVEL}"), format!("roo_node_feature_level {level}")] {
             ensure!(metrics.lines().any(|found| found == line), "no `{line}` in:\n{metrics}");
         }
     }
@@ -85,31 +97,6 @@ async fn a_node_that_is_held_back_keeps_new_rules_and_backups_out_until_it_is_re
     nodes[1] = starts[1].spawn().await?;
     has_level(&nodes[0], FEATURE_LEVEL).await?;
     formed(&nodes).await?;
-    ensure!(protect(&nodes[0], "http://127.0.0.1:9").await?.status.is_success());
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_cluster_at_level_4_refuses_each_route_field_of_level_5() -> Result<()> {
-    let context = Context::new();
-    let node = Start::new(&context, "node").args(["--feature-level", "4"]).spawn().await?;
-    node.ready().await?;
-    let policies = [
-        json!({ "files": { "root": "/srv", "follow_links": true } }),
-        json!({ "files": { "root": "/srv", "lookup": ["{path}"] } }),
-        json!({ "files": { "root": "/srv", "headers": { "x-robots-tag": "none" } } }),
-        json!({ "headers": { "response": { "default": { "cache-control": "no-store" } } } }),
-    ];
-    let mut writes = Vec::from_iter(policies.iter().map(|policy| ("policies/shop", policy.clone())));
-    for mut route in policies.into_iter().chain([json!({ "clean_paths": true })]) {
-        route["to"] = "http://127.0.0.1:9".into();
-        writes.push(("kv/com.roo.host:shop.test:http", route));
-    }
-    for (path, document) in writes {
-        let answer = node.api.call(Method::PUT, &format!("/roo/v1/{path}"), document.to_string()).await?;
-        ensure!(answer.status == 409 && answer.text().contains("feature level 5"), "{document}: {}", answer.text());
-    }
-    node.route("shop.test:http", &json!({ "to": "http://127.0.0.1:9", "files": { "root": "/srv" } }).to_string())
-        .await?;
+    ensure!(write_new_field(&nodes[0]).await?.status.is_success());
     Ok(())
 }

@@ -140,15 +140,6 @@ async fn ping_until_it_fails(address: SocketAddr) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_cluster_at_feature_level_1_refuses_the_route() -> Result<()> {
-    let context = Context::new();
-    let node = Start::new(&context, "node").args(["--feature-level", "1"]).spawn().await?;
-    node.ready().await?;
-    let (key, to) = (format!("*:{}:tcp", free_address()?.port()), free_address()?.to_string());
-    has(&text(&roo(Some(&node), &["route", "add", &key, &to]).await?), &["needs feature level 2"])
-}
-
-#[tokio::test]
 async fn check_lists_the_routes_of_labels_and_names_invalid_ones() -> Result<()> {
     let context = Context::new();
     let file = context.path("stack.yml").display().to_string();

@@ -46,6 +46,7 @@ async fn ask() -> Result<()> {
         dead_after: Duration::ZERO,
         voters_max: VotersMax::default(),
         is_negligible: |_| false,
+        feature_level: roo_kv::FEATURE_LEVEL,
     })
     .await?;
     let mut changes = store.status_changes();

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::node::foreign::Meeting;
 use crate::node::{Ending, Node};
 use crate::peer::identity::RescueRecord;
-use crate::peer::{Answer, Ask, LinkError};
+use crate::peer::{Answer, Ask};
 use crate::raft::{ActivityTimes, ORDINARY_START};
 use crate::runtime::{blocking, wall_clock_ms};
 use crate::types::error::superseded;
@@ -48,7 +48,6 @@ enum Objection {
 }
 
 /// What a node of another cluster has reported.
-#[derive(Default)]
 struct Report {
     /// The rescues that led to its cluster, by this machine's clock.
     rescues: Vec<RescueRecord>,
@@ -86,8 +85,6 @@ async fn request_summary(node: &Node, meeting: &Meeting) -> Option<Report> {
             node.handshake.foreign.set_summary(meeting.cluster, summary);
             Some(Report { rescues, clock_difference })
         }
-        // Releases up to 0.8.0 do not know the request.
-        Err(LinkError::Refused(_)) => Some(Report::default()),
         _ => {
             tracing::debug!(node = %expected, address = meeting.address, "a node of another cluster sent no summary");
             None
@@ -98,7 +95,8 @@ async fn request_summary(node: &Node, meeting: &Meeting) -> Option<Report> {
 async fn decide(node: &Node, meeting: &Meeting, report: &Report) {
     let (Some(own), Some(peer)) = (node.identity.cluster(), meeting.node) else { return };
     let recorded = report.rescues.iter().find(|rescue| rescue.former == own).copied();
-    // Releases up to 0.8.0 do not record a rescue. A cluster that has worked just now keeps its data then.
+    // The record of a rescue may be missing, as in data from releases up to 0.8.0. A cluster that has worked
+    // just now keeps its data then.
     let just_now = wall_clock_ms().saturating_sub(ORDINARY_START.as_secs() * 1000);
     let rescue = recorded.unwrap_or(RescueRecord { former: own, node: peer, at: just_now, position: None });
 
@@ -166,10 +164,6 @@ async fn ask_members(node: &Node, own: ClusterId) -> Vec<NodeId> {
             Ok(Answer::Summary(summary)) if summary.cluster == Some(own) => {
                 node.activity.learn(summary.timeline.own_activity(asked));
                 Some(id)
-            }
-            // A release up to 0.8.0 answers this request only within its own cluster.
-            Err(LinkError::Refused(_)) => {
-                node.links.ask(id, Some(&peer.address), Ask::Room, EVIDENCE_TIMEOUT).await.ok().map(|_| id)
             }
             _ => None,
         }

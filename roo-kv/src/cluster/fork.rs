@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use super::{lone_leader, superseded};
 use crate::node::{ATTEMPT_PATIENCE, Ending, Node};
-use crate::peer::{Answer, AppendForm, Ask, History, LinkError, ReadAnswer};
+use crate::peer::{Answer, AppendForm, Ask, History, ReadAnswer};
 use crate::runtime::{blocking, wall_clock_ms};
 use crate::snapshot::SnapshotFile;
 use crate::state::Lineage;
@@ -111,8 +111,6 @@ pub(crate) async fn agrees_with_leader(node: &Node) -> bool {
     let asked = wall_clock_ms();
     let history = match node.links.ask(leader, address.as_deref(), Ask::History, ATTEMPT_PATIENCE).await {
         Ok(Answer::History(Some(history))) if Some(history.vote) == vote => history,
-        // Releases up to 0.8.0 do not know the request.
-        Err(LinkError::Refused(_)) => return true,
         _ => return false,
     };
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::fork;
 use crate::node::diverged::{DivergedPeer, Side};
 use crate::node::{ATTEMPT_PATIENCE, Node};
-use crate::peer::{Answer, Ask, LinkError, Summary};
+use crate::peer::{Answer, Ask, Summary};
 use crate::types::id::NodeId;
 
 /// Between two comparisons with a lone leader that has diverged.
@@ -38,8 +38,6 @@ pub(crate) async fn run(node: Arc<Node>) {
 pub(crate) async fn may_follow(node: &Node, peer: NodeId, address: Option<&str>) -> bool {
     let summary = match node.links.ask(peer, address, Ask::Summary, ATTEMPT_PATIENCE).await {
         Ok(Answer::Summary(summary)) if summary.cluster == node.identity.cluster() => summary,
-        // Releases up to 0.8.0 do not know the request.
-        Err(LinkError::Refused(_)) => return true,
         _ => return false,
     };
 

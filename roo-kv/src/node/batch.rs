@@ -140,7 +140,7 @@ impl Sink for LogSink {
             Ok(written) => {
                 let now = Instant::now();
                 let heard = |(ending, reply)| {
-                    self.leases.heard(ending, &reply, now);
+                    self.leases.record_reply(ending, &reply, now);
                     Proposed::Done(reply)
                 };
                 ending.into_iter().zip(written.data).map(heard).collect()

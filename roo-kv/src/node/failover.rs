@@ -22,8 +22,7 @@ use crate::raft::{ELECTION_MS, LogStore};
 use crate::types::id::NodeId;
 use crate::types::log::VoteForm;
 
-/// How long a leader has to reconnect before the first voter campaigns. It is also the leader lease of releases before 0.5.0,
-/// which vote only after it.
+/// How long a leader has to reconnect before the first voter campaigns.
 const CAMPAIGN_AFTER: Duration = Duration::from_millis(600);
 
 /// The same before a node votes for another. Shorter, because the nodes do not see the connections close at the same time.

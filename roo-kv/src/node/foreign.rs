@@ -35,7 +35,7 @@ pub(crate) struct ForeignCluster {
     /// The latest meeting.
     pub(crate) meeting: Meeting,
     met_at: Instant,
-    /// `None` until one of its nodes has answered. Releases up to 0.8.0 never do.
+    /// `None` until one of its nodes has answered.
     pub(crate) summary: Option<Summary>,
     /// The other cluster is a rescue of this node's cluster, which keeps its data.
     pub(crate) is_refused: bool,

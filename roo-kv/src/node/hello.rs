@@ -1,7 +1,4 @@
 //! What follows from a greeting: where a node is, how far it is, and what to think of its cluster.
-//!
-//! A removed node of feature level 1 that reaches a newer cluster reports that the cluster was rescued, although there
-//! was no rescue.
 
 use std::sync::Arc;
 
@@ -147,7 +144,7 @@ impl Handshake {
             tracing::warn!(
                 %address, %other, %own,
                 "a node from before the rescue is back; unless its cluster has worked on, it sets its old data aside \
-                 and joins. If it runs an older release of Roo, it stops instead: upgrade it"
+                 and joins"
             );
             return;
         }

@@ -1,48 +1,84 @@
-//! When leases end: the leader's memory and monotonic clock decide, the log carries it out.
+//! Decides when leases expire. Only the leader does that, in memory and by its monotonic clock. It then writes each expiry
+//! to the log.
 //!
-//! Keep-alives are not logged. A new leader knows none of them, so it gives every lease its whole time once more:
-//! a lease may live longer than promised, never shorter.
+//! Keep-alives are not logged, so a new leader knows none of them, and gives every lease its whole TTL again. A lease may
+//! live longer than promised, never shorter.
+//!
+//! `tasks::leader` drives the clock:
+//!
+//! 1. A new leader calls [`start_loading`](LeaseClock::start_loading), [`load`](LeaseClock::load) for each page of the
+//!    stored leases, and [`finish_loading`](LeaseClock::finish_loading).
+//! 2. It regularly calls [`take_expired`](LeaseClock::take_expired), and writes the expiry of these leases.
+//! 3. After each write it calls [`remove`](LeaseClock::remove), or [`retry_expiry`](LeaseClock::retry_expiry) if the write
+//!    has failed.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::node::LEASE_GRACE;
 use crate::types::command::{Command, Reply};
 use crate::types::id::LeaseId;
 
-/// The leases of one leadership.
+/// The timers of all leases, while this node leads.
 #[derive(Default)]
 pub(crate) struct LeaseClock(Mutex<Clock>);
 
+/// What the clock knows about one lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaseStatus {
+    /// This node does not lead, or is still loading the leases.
+    Unknown,
+    /// The lease does not exist, or has expired.
+    Ended,
+    /// `left` is at most `ttl`.
+    Alive { ttl: Duration, left: Duration },
+}
+
 #[derive(Default)]
 struct Clock {
-    /// The term in which this node leads.
-    term: Option<u64>,
-    /// How often the node's whole state had been replaced when the leases were taken over.
-    replaced: u64,
-    /// All leases of that term were taken over; until then they are gathered.
-    complete: bool,
-    leases: BTreeMap<LeaseId, Running>,
+    phase: Phase,
+    timers: BTreeMap<LeaseId, Timer>,
 }
 
-struct Running {
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    /// Next: `Loading`.
+    #[default]
+    NotLeading,
+    /// The leader is reading the stored leases. Next: `Leading`, or `NotLeading`.
+    Loading(Leadership),
+    /// Every lease has a timer. Next: `NotLeading`, or `Loading` in a new term and after a restore.
+    Leading(Leadership),
+}
+
+/// The term and the state for which the timers are valid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Leadership {
+    term: u64,
+    /// How often the node's whole state had been replaced, as by a restore, when the loading began.
+    times_replaced: u64,
+}
+
+struct Timer {
     ttl: Duration,
-    ends: Instant,
-    /// The earliest end after a quorum loss. It is not reported, because observers would take it for a keep-alive.
-    held_until: Instant,
-    /// Its end was decided; a keep-alive comes too late.
-    ending: bool,
-    /// Whether that has yet to be written, or written once more: what became of it may not be known.
-    unwritten: bool,
+    /// When the lease expires without another keep-alive.
+    deadline: Instant,
+    /// The earliest expiry after a quorum loss. It is not reported, because observers would take it for a keep-alive.
+    postponed_until: Instant,
+    state: TimerState,
 }
 
-impl Running {
-    fn new(ttl: Duration, now: Instant) -> Self {
-        Self { ttl, ends: now + ttl, held_until: now, ending: false, unwritten: false }
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TimerState {
+    /// Keep-alives are accepted. Next: `WritingExpiry`.
+    Running,
+    /// The lease has expired, and the leader is writing that to the log. Next: `WriteFailed`, or the timer is removed.
+    WritingExpiry,
+    /// The write may still take effect, so the lease stays expired. Next: `WritingExpiry`.
+    WriteFailed,
 }
 
 /// The lease that a command ends.
@@ -54,123 +90,157 @@ pub(crate) fn ended_by(command: &Command) -> Option<LeaseId> {
 }
 
 impl LeaseClock {
-    /// Whether the leases were taken over in this term, and from a state that had been `replaced` so many times.
-    pub(crate) fn leads(&self, term: u64, replaced: u64) -> bool {
-        let clock = self.lock();
-        clock.term == Some(term) && clock.replaced == replaced && clock.complete
+    /// Whether all leases were loaded in this term, from a state that had been replaced so many times.
+    pub(crate) fn is_loaded(&self, term: u64, times_replaced: u64) -> bool {
+        self.0.lock().phase == Phase::Leading(Leadership { term, times_replaced })
     }
 
-    /// Begins a leadership. Leases that are granted from here on are known.
-    pub(crate) fn begin(&self, term: u64, replaced: u64) {
-        *self.lock() = Clock { term: Some(term), replaced, ..Clock::default() };
+    /// Forgets all timers. A lease that is granted from now on gets a timer at once.
+    pub(crate) fn start_loading(&self, term: u64, times_replaced: u64) {
+        let phase = Phase::Loading(Leadership { term, times_replaced });
+        *self.0.lock() = Clock { phase, timers: BTreeMap::new() };
     }
 
-    /// Adds leases from before. Their time begins with [`take_over`](Self::take_over).
-    pub(crate) fn gather(&self, term: u64, leases: impl IntoIterator<Item = (LeaseId, Duration)>, now: Instant) {
-        let mut clock = self.lock();
-        if clock.term != Some(term) {
+    /// Adds stored leases with their TTLs. Their time starts with [`finish_loading`](Self::finish_loading).
+    pub(crate) fn load(&self, term: u64, leases: impl IntoIterator<Item = (LeaseId, Duration)>, now: Instant) {
+        let mut clock = self.0.lock();
+        if clock.leadership_in(term).is_none() {
             return;
         }
+
         for (id, ttl) in leases {
-            clock.leases.entry(id).or_insert_with(|| Running::new(ttl, now));
+            clock.add(id, ttl, now);
         }
     }
 
-    /// [Gathers](Self::gather) the last leases from before. From here on all can be kept alive; every one lives another whole TTL,
-    /// and the time for which a leader that was replaced may not know it and have kept some alive.
-    pub(crate) fn take_over(&self, term: u64, last: impl IntoIterator<Item = (LeaseId, Duration)>, now: Instant) {
-        self.gather(term, last, now);
-        let mut clock = self.lock();
-        if clock.term == Some(term) {
-            clock.leases.values_mut().for_each(|running| running.ends = now + LEASE_GRACE + running.ttl);
-            clock.complete = true;
+    /// Gives every lease its whole TTL, and accepts keep-alives from now on.
+    pub(crate) fn finish_loading(&self, term: u64, now: Instant) {
+        let mut clock = self.0.lock();
+        let Some(leadership) = clock.leadership_in(term) else { return };
+
+        // The former leader may accept keep-alives for `LEASE_GRACE` before it notices that it was replaced.
+        for timer in clock.timers.values_mut() {
+            timer.deadline = now + LEASE_GRACE + timer.ttl;
         }
+        clock.phase = Phase::Leading(leadership);
     }
 
-    /// Ends a leadership.
+    /// Forgets all timers, because this node no longer leads.
     pub(crate) fn step_down(&self) {
-        *self.lock() = Clock::default();
+        *self.0.lock() = Clock::default();
     }
 
-    /// A lease was granted.
-    pub(crate) fn granted(&self, id: LeaseId, ttl: Duration, now: Instant) {
-        let mut clock = self.lock();
-        if clock.term.is_some() {
-            clock.leases.entry(id).or_insert_with(|| Running::new(ttl, now));
-        }
-    }
-
-    /// A command was carried out that may have made or ended a lease.
-    pub(crate) fn heard(&self, ending: Option<LeaseId>, reply: &Reply, now: Instant) {
-        match (reply, ending) {
-            (Reply::LeaseGranted { id, ttl_ms }, _) => self.granted(*id, Duration::from_millis(*ttl_ms), now),
-            // Whoever keeps it alive from here on must hear that it is gone.
-            (Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }, Some(id)) => self.finished(id, true),
+    /// Adds or removes a timer after a command was applied. `ended` is the command's [`ended_by`].
+    pub(crate) fn record_reply(&self, ended: Option<LeaseId>, reply: &Reply, now: Instant) {
+        match (reply, ended) {
+            (Reply::LeaseGranted { id, ttl_ms }, _) => {
+                let mut clock = self.0.lock();
+                if clock.phase != Phase::NotLeading {
+                    clock.add(*id, Duration::from_millis(*ttl_ms), now);
+                }
+            }
+            (Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }, Some(id)) => self.remove(id),
             _ => {}
         }
     }
 
-    /// Gives a lease another whole TTL; tells the TTL and what is left of it now. `None`: this node does not lead;
-    /// `Some(None)`: there is no such lease.
-    pub(crate) fn keep_alive(&self, id: LeaseId, now: Instant) -> Option<Option<(Duration, Duration)>> {
-        self.find(id, |running| {
-            running.ends = now + running.ttl;
-            (running.ttl, running.ttl)
-        })
+    /// Gives a lease its whole TTL again, unless it has expired.
+    pub(crate) fn keep_alive(&self, id: LeaseId, now: Instant) -> LeaseStatus {
+        let mut clock = self.0.lock();
+        if matches!(clock.phase, Phase::Leading(_))
+            && let Some(timer) = clock.timers.get_mut(&id)
+            && timer.state == TimerState::Running
+        {
+            timer.deadline = now + timer.ttl;
+        }
+        clock.status(id, now)
     }
 
-    /// The TTL of a lease and what is left of it, never more than its TTL. `None` and `Some(None)` as in
-    /// [`keep_alive`](Self::keep_alive).
-    pub(crate) fn left(&self, id: LeaseId, now: Instant) -> Option<Option<(Duration, Duration)>> {
-        self.find(id, |running| (running.ttl, running.ends.saturating_duration_since(now).min(running.ttl)))
+    /// Reports a lease without renewing it.
+    pub(crate) fn status(&self, id: LeaseId, now: Instant) -> LeaseStatus {
+        self.0.lock().status(id, now)
     }
 
-    fn find<T>(&self, id: LeaseId, act: impl FnOnce(&mut Running) -> T) -> Option<Option<T>> {
-        let mut clock = self.lock();
-        clock.term.filter(|_| clock.complete)?;
-        Some(clock.leases.get_mut(&id).filter(|running| !running.ending).map(act))
-    }
-
-    /// Gives all leases their whole time again, but for those whose end was decided.
-    pub(crate) fn hold(&self, now: Instant) {
-        let mut clock = self.lock();
-        for running in clock.leases.values_mut().filter(|running| !running.ending) {
-            running.held_until = now + running.ttl;
+    /// Lets no running lease expire within its TTL from now. For a leader without a quorum, which accepts no keep-alives.
+    pub(crate) fn postpone_expiries(&self, now: Instant) {
+        let mut clock = self.0.lock();
+        for timer in clock.timers.values_mut().filter(|timer| timer.state == TimerState::Running) {
+            timer.postponed_until = now + timer.ttl;
         }
     }
 
-    /// Whether a lease ends by `deadline` unless it is kept alive.
-    pub(crate) fn has_end_by(&self, deadline: Instant) -> bool {
-        self.lock().leases.values().any(|running| running.ends <= deadline)
+    /// Whether a lease expires by `time` unless it is kept alive.
+    pub(crate) fn has_deadline_by(&self, time: Instant) -> bool {
+        self.0.lock().timers.values().any(|timer| timer.deadline <= time)
     }
 
-    /// The leases whose time is over; each is named once, and again if [`finished`](Self::finished) says that its end was not written.
-    pub(crate) fn ended(&self, now: Instant) -> Vec<LeaseId> {
-        let mut clock = self.lock();
-        let mut ended = Vec::new();
-        for (id, running) in &mut clock.leases {
-            if std::mem::take(&mut running.unwritten) || !running.ending && running.ends.max(running.held_until) <= now
-            {
-                running.ending = true;
-                ended.push(*id);
+    /// The leases whose expiry the caller must write now. Each is returned once, and again after
+    /// [`retry_expiry`](Self::retry_expiry).
+    pub(crate) fn take_expired(&self, now: Instant) -> Vec<LeaseId> {
+        let mut clock = self.0.lock();
+        let mut expired = Vec::new();
+        for (id, timer) in &mut clock.timers {
+            if timer.needs_expiry_write(now) {
+                timer.state = TimerState::WritingExpiry;
+                expired.push(*id);
             }
         }
-        ended
+        expired
     }
 
-    /// A lease is gone from the state, or (`gone` false) its end could not be written and is to be tried again.
-    pub(crate) fn finished(&self, id: LeaseId, gone: bool) {
-        let mut clock = self.lock();
-        if gone {
-            clock.leases.remove(&id);
-        } else if let Some(running) = clock.leases.get_mut(&id).filter(|running| running.ending) {
-            // One that is not ending was taken over since, and may have been kept alive.
-            running.unwritten = true;
+    /// Forgets a lease that the state no longer has.
+    pub(crate) fn remove(&self, id: LeaseId) {
+        self.0.lock().timers.remove(&id);
+    }
+
+    /// Records that the expiry of a lease could not be written.
+    pub(crate) fn retry_expiry(&self, id: LeaseId) {
+        // A running timer belongs to a later term than the failed write, and its lease may have been kept alive since.
+        if let Some(timer) = self.0.lock().timers.get_mut(&id)
+            && timer.state == TimerState::WritingExpiry
+        {
+            timer.state = TimerState::WriteFailed;
+        }
+    }
+}
+
+impl Clock {
+    fn leadership_in(&self, term: u64) -> Option<Leadership> {
+        match self.phase {
+            Phase::Loading(leadership) | Phase::Leading(leadership) if leadership.term == term => Some(leadership),
+            _ => None,
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Clock> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Starts a timer, unless the lease has one.
+    fn add(&mut self, id: LeaseId, ttl: Duration, now: Instant) {
+        let timer = Timer { ttl, deadline: now + ttl, postponed_until: now, state: TimerState::Running };
+        self.timers.entry(id).or_insert(timer);
+    }
+
+    fn status(&self, id: LeaseId, now: Instant) -> LeaseStatus {
+        if !matches!(self.phase, Phase::Leading(_)) {
+            return LeaseStatus::Unknown;
+        }
+
+        match self.timers.get(&id) {
+            Some(timer) if timer.state == TimerState::Running => {
+                // After a change of leader, the deadline is more than a TTL away.
+                let left = timer.deadline.saturating_duration_since(now).min(timer.ttl);
+                LeaseStatus::Alive { ttl: timer.ttl, left }
+            }
+            _ => LeaseStatus::Ended,
+        }
+    }
+}
+
+impl Timer {
+    fn needs_expiry_write(&self, now: Instant) -> bool {
+        match self.state {
+            TimerState::Running => self.deadline.max(self.postponed_until) <= now,
+            TimerState::WritingExpiry => false,
+            TimerState::WriteFailed => true,
+        }
     }
 }
 
@@ -181,88 +251,95 @@ mod tests {
     const ID: LeaseId = LeaseId(1);
     const TTL: Duration = Duration::from_secs(10);
 
+    /// Starts a term with the one lease `ID`.
+    fn lead(clock: &LeaseClock, term: u64, now: Instant) {
+        clock.start_loading(term, 0);
+        clock.load(term, [(ID, TTL)], now);
+        clock.finish_loading(term, now);
+    }
+
     #[test]
     fn a_lease_ends_once_and_not_before_its_time() {
         let clock = LeaseClock::default();
         let start = Instant::now();
-        assert_eq!(clock.keep_alive(ID, start), None);
-        clock.begin(1, 0);
-        assert_eq!(clock.keep_alive(ID, start), None);
-        clock.take_over(1, [(ID, TTL)], start);
-        assert!(clock.ended(start + TTL - Duration::from_millis(1)).is_empty());
-        assert_eq!(clock.keep_alive(ID, start + TTL / 2), Some(Some((TTL, TTL))));
-        assert_eq!(clock.left(ID, start + TTL), Some(Some((TTL, TTL / 2))));
-        assert!(clock.ended(start + TTL).is_empty());
-        assert_eq!(clock.ended(start + TTL * 2), [ID]);
-        assert!(clock.ended(start + TTL * 2).is_empty());
-        assert_eq!(clock.keep_alive(ID, start + TTL * 2), Some(None));
-        assert_eq!(clock.left(ID, start + TTL * 2), Some(None));
-        clock.finished(ID, false);
-        assert_eq!(clock.keep_alive(ID, start + TTL * 2), Some(None), "its end may be written all the same");
-        assert_eq!(clock.ended(start + TTL * 2), [ID]);
+        assert_eq!(clock.keep_alive(ID, start), LeaseStatus::Unknown);
+        clock.start_loading(1, 0);
+        assert_eq!(clock.keep_alive(ID, start), LeaseStatus::Unknown);
+        clock.load(1, [(ID, TTL)], start);
+        clock.finish_loading(1, start);
+        assert!(clock.take_expired(start + TTL - Duration::from_millis(1)).is_empty());
+        assert_eq!(clock.keep_alive(ID, start + TTL / 2), LeaseStatus::Alive { ttl: TTL, left: TTL });
+        assert_eq!(clock.status(ID, start + TTL), LeaseStatus::Alive { ttl: TTL, left: TTL / 2 });
+        assert!(clock.take_expired(start + TTL).is_empty());
+        assert_eq!(clock.take_expired(start + TTL * 2), [ID]);
+        assert!(clock.take_expired(start + TTL * 2).is_empty());
+        assert_eq!(clock.keep_alive(ID, start + TTL * 2), LeaseStatus::Ended);
+        assert_eq!(clock.status(ID, start + TTL * 2), LeaseStatus::Ended);
+        clock.retry_expiry(ID);
+        assert_eq!(clock.keep_alive(ID, start + TTL * 2), LeaseStatus::Ended, "its end may be written all the same");
+        assert_eq!(clock.take_expired(start + TTL * 2), [ID]);
     }
 
     #[test]
     fn while_nobody_can_keep_leases_alive_their_time_stands_still() {
         let clock = LeaseClock::default();
         let start = Instant::now();
-        clock.begin(1, 0);
-        clock.take_over(1, [(ID, TTL)], start);
-        clock.hold(start + TTL * 3);
-        assert!(clock.ended(start + TTL * 3).is_empty());
-        assert_eq!(clock.ended(start + TTL * 4), [ID]);
-        clock.hold(start + TTL * 5);
-        assert_eq!(clock.keep_alive(ID, start + TTL * 5), Some(None));
+        lead(&clock, 1, start);
+        clock.postpone_expiries(start + TTL * 3);
+        assert!(clock.take_expired(start + TTL * 3).is_empty());
+        assert_eq!(clock.take_expired(start + TTL * 4), [ID]);
+        clock.postpone_expiries(start + TTL * 5);
+        assert_eq!(clock.keep_alive(ID, start + TTL * 5), LeaseStatus::Ended);
     }
 
     #[test]
     fn a_quorum_loss_does_not_look_like_a_keep_alive() {
-        let (clock, start) = (LeaseClock::default(), Instant::now());
-        clock.begin(1, 0);
-        clock.take_over(1, [(ID, TTL)], start);
+        let clock = LeaseClock::default();
+        let start = Instant::now();
+        lead(&clock, 1, start);
         clock.keep_alive(ID, start);
-        clock.hold(start + TTL / 2);
-        assert_eq!(clock.left(ID, start + TTL / 2), Some(Some((TTL, TTL / 2))));
+        clock.postpone_expiries(start + TTL / 2);
+        assert_eq!(clock.status(ID, start + TTL / 2), LeaseStatus::Alive { ttl: TTL, left: TTL / 2 });
     }
 
     #[test]
     fn a_new_leader_gives_the_whole_time_again() {
         let clock = LeaseClock::default();
         let start = Instant::now();
-        clock.begin(1, 0);
-        assert_eq!(clock.keep_alive(ID, start), None);
-        clock.take_over(1, [(ID, TTL)], start);
-        clock.begin(2, 0);
-        clock.take_over(2, [(ID, TTL)], start + TTL * 5);
-        assert!(clock.leads(2, 0) && !clock.leads(1, 0));
+        clock.start_loading(1, 0);
+        assert_eq!(clock.keep_alive(ID, start), LeaseStatus::Unknown);
+        clock.load(1, [(ID, TTL)], start);
+        clock.finish_loading(1, start);
+        lead(&clock, 2, start + TTL * 5);
+        assert!(clock.is_loaded(2, 0) && !clock.is_loaded(1, 0));
         // The former leader may have kept it alive until it noticed that it was replaced.
         let ends = start + TTL * 6 + LEASE_GRACE;
-        assert!(clock.ended(ends - Duration::from_millis(1)).is_empty());
-        assert_eq!(clock.ended(ends), [ID]);
+        assert!(clock.take_expired(ends - Duration::from_millis(1)).is_empty());
+        assert_eq!(clock.take_expired(ends), [ID]);
     }
 
     #[test]
-    fn no_time_is_lost_while_leases_are_gathered() {
-        let (clock, start) = (LeaseClock::default(), Instant::now());
-        clock.begin(1, 0);
-        clock.gather(1, [(ID, TTL)], start);
-        assert_eq!(clock.keep_alive(ID, start), None);
-        clock.take_over(1, [], start + TTL * 5);
-        assert_eq!(clock.ended(start + TTL * 6), []);
-        assert_eq!(clock.ended(start + TTL * 7), [ID]);
+    fn no_time_is_lost_while_leases_are_loaded() {
+        let clock = LeaseClock::default();
+        let start = Instant::now();
+        clock.start_loading(1, 0);
+        clock.load(1, [(ID, TTL)], start);
+        assert_eq!(clock.keep_alive(ID, start), LeaseStatus::Unknown);
+        clock.finish_loading(1, start + TTL * 5);
+        assert_eq!(clock.take_expired(start + TTL * 6), []);
+        assert_eq!(clock.take_expired(start + TTL * 7), [ID]);
     }
 
     #[test]
     fn an_end_that_a_former_leadership_could_not_write_ends_nothing() {
-        let (clock, now) = (LeaseClock::default(), Instant::now());
-        clock.begin(1, 0);
-        clock.take_over(1, [(ID, TTL)], now);
+        let clock = LeaseClock::default();
+        let now = Instant::now();
+        lead(&clock, 1, now);
         let later = now + 2 * TTL;
-        assert_eq!(clock.ended(later), [ID]);
-        clock.begin(2, 0);
-        clock.take_over(2, [(ID, TTL)], later);
-        assert_eq!(clock.keep_alive(ID, later), Some(Some((TTL, TTL))));
-        clock.finished(ID, false);
-        assert_eq!(clock.ended(later), []);
+        assert_eq!(clock.take_expired(later), [ID]);
+        lead(&clock, 2, later);
+        assert_eq!(clock.keep_alive(ID, later), LeaseStatus::Alive { ttl: TTL, left: TTL });
+        clock.retry_expiry(ID);
+        assert_eq!(clock.take_expired(later), []);
     }
 }

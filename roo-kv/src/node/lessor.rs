@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::lease_clock::LeaseClock;
+use super::lease_clock::{LeaseClock, LeaseStatus};
 use super::{ATTEMPT_PATIENCE, CALL_PATIENCE, LEASE_GRACE, Lifecycle, RETRY_PAUSE, RaftHandle};
 use crate::peer::{Answer, Ask, LeaseAnswer, Links};
 use crate::types::error::Error;
@@ -23,9 +23,9 @@ pub(crate) struct Lessor {
 
 impl Lessor {
     /// Whether the clock has the leases of the current state, for the leader of `term`. A restore replaces all leases, so the
-    /// leader then takes them over again, as a new leader does. Until it has, it answers no call about a lease and ends no lease.
+    /// leader then loads them again, as a new leader does. Until it has, it answers no call about a lease and ends no lease.
     pub(crate) fn knows_leases(&self, term: u64) -> bool {
-        self.clock.leads(term, self.view.times_replaced())
+        self.clock.is_loaded(term, self.view.times_replaced())
     }
 
     /// The TTL of a lease and what is left of it, from the leader, who may renew it first.
@@ -66,7 +66,7 @@ impl Lessor {
             return LeaseAnswer::NotLeader;
         }
         let now = Instant::now();
-        let found = if renew { self.clock.keep_alive(lease, now) } else { self.clock.left(lease, now) };
+        let found = if renew { self.clock.keep_alive(lease, now) } else { self.clock.status(lease, now) };
         // On slow links, the last acknowledgement is often older than the grace time.
         while !self.raft.has_quorum_within(LEASE_GRACE + now.elapsed()) {
             if !self.raft.has_recent_quorum() || self.lifecycle.stop.is_cancelled() {
@@ -75,9 +75,9 @@ impl Lessor {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         match found {
-            None => LeaseAnswer::NotLeader,
-            Some(None) => LeaseAnswer::Ended,
-            Some(Some((ttl, left))) => {
+            LeaseStatus::Unknown => LeaseAnswer::NotLeader,
+            LeaseStatus::Ended => LeaseAnswer::Ended,
+            LeaseStatus::Alive { ttl, left } => {
                 let [ttl_ms, left_ms] = [ttl, left].map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
                 LeaseAnswer::Lives { ttl_ms, left_ms }
             }

@@ -29,25 +29,14 @@ impl Quorum {
 }
 
 impl Status {
-    /// For a member without a leader: which voters are missing, and what to do about it. [`Store::wait`](crate::Store::wait)
-    /// also considers foreign clusters and the installation.
-    #[must_use]
-    pub fn quorum_advice(&self) -> Option<String> {
-        Some(self.describe_quorum("")?.to_string())
-    }
-
     /// How many voters this node reaches, and how many there are.
     pub(crate) fn reachable_voters(&self) -> (usize, usize) {
         let voters = self.members.iter().filter(|member| member.voter);
         (voters.clone().filter(|member| member.reachable).count(), voters.count())
     }
 
+    /// For a member without a leader: which voters are missing, and what to do about it.
     pub(crate) fn quorum_wait(&self) -> Option<Wait> {
-        self.describe_quorum("a leader: ")
-    }
-
-    /// Why this member has no leader, with `prefix` before the reason.
-    fn describe_quorum(&self, prefix: &str) -> Option<Wait> {
         if self.phase != Phase::NoLeader {
             return None;
         }
@@ -56,7 +45,7 @@ impl Status {
         if reachable >= needed {
             return Some(Wait::new(
                 format!(
-                    "{prefix}no leader is elected, although {reachable} of {voters} voters responded in the last seconds"
+                    "a leader: no leader is elected, although {reachable} of {voters} voters responded in the last seconds"
                 ),
                 "if this lasts, check their logs, their disks and the network between them. A voter with a damaged log \
                  does not vote",
@@ -65,7 +54,7 @@ impl Status {
         let missing = self.members.iter().filter(|member| member.voter && !member.reachable);
         let missing: Vec<String> = missing.map(|member| format!("{} at {}", member.id, member.address)).collect();
         Some(Wait::with_command(
-            format!("{prefix}a quorum needs {needed} of {voters} voters, and this node reaches {reachable}"),
+            format!("a leader: a quorum needs {needed} of {voters} voters, and this node reaches {reachable}"),
             &format!("bring back the missing nodes ({}); if they are gone for good, run", missing.join(", ")),
             "rescue",
             "on one surviving node",

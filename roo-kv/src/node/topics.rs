@@ -13,9 +13,6 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::types::call::{CALL_BYTES_MAX, CallError};
 use crate::types::id::NodeId;
 
-/// The first feature level whose releases know application calls.
-pub(crate) const CALLS_LEVEL: u8 = 2;
-
 /// Most calls of one topic in flight on a node.
 const IN_FLIGHT_MAX: usize = 256;
 

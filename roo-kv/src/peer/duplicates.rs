@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::types::id::NodeId;
 
-/// The request header with the number. Releases up to 0.6.0 do not send it.
+/// The request header with the number.
 pub(super) const HEADER: &str = "roo-process";
 pub(super) static OWN_PROCESS: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(()));
 

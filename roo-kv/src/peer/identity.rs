@@ -16,7 +16,7 @@ use crate::raft::Position;
 use crate::runtime::{random, wall_clock_ms};
 use crate::types::error::StartError;
 use crate::types::id::{ClusterId, NodeId};
-use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
+use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL, OLDEST_LEVEL};
 
 const STANDING_VERSION: u8 = 2;
 /// Its version is the feature level that the directory is marked with: every release reads this file first, and refuses a
@@ -98,13 +98,13 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads the identity; an empty directory gets a new, random one.
+    /// Reads the identity; an empty directory gets a new, random one. Marks the directory with at least [`OLDEST_LEVEL`].
     pub(crate) fn load_or_create(disk: Arc<dyn Disk>, dir: &Path) -> Result<Arc<Self>, StartError> {
         // What is read from here on is what others may be told: no power cut may take it back.
         disk.sync_dir(dir).map_err(|e| unusable(dir, e))?;
         let node_path = dir.join(NODE_FILE);
         let level = atomic_file::version(&*disk, &node_path).map_err(|e| unusable(&node_path, e))?;
-        let level = level.unwrap_or_default().max(FIRST_LEVEL);
+        let level = level.map_or(OLDEST_LEVEL, |level| level.max(FIRST_LEVEL));
         let node = match atomic_file::read(&*disk, &node_path, level).map_err(|e| unusable(&node_path, e))? {
             Some(_) if level > FEATURE_LEVEL => return Err(StartError::FeatureLevel { path: dir.to_owned(), level }),
             Some(node) => node,
@@ -136,6 +136,8 @@ impl Identity {
             }
             identity.return_to(cluster, level).map_err(|e| unusable(dir, e))?;
         }
+
+        identity.mark_level(OLDEST_LEVEL).map_err(|e| unusable(&node_path, e))?;
         Ok(Arc::new(identity))
     }
 
@@ -162,9 +164,9 @@ impl Identity {
         self.change_level(|marked| marked.max(level))
     }
 
-    /// Removes the mark from a directory whose log and state are gone. Blocks on the disk.
+    /// Resets the mark of a directory whose log and state are gone. Blocks on the disk.
     pub(crate) fn unmark_level(&self) -> io::Result<()> {
-        self.change_level(|_| FIRST_LEVEL)
+        self.change_level(|_| OLDEST_LEVEL)
     }
 
     fn change_level(&self, next: impl FnOnce(u8) -> u8) -> io::Result<()> {
@@ -425,19 +427,32 @@ mod tests {
     fn a_marked_directory_is_refused_below_its_level_and_a_refused_node_keeps_its_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let load = || Identity::load_or_create(Arc::new(RealDisk), dir.path());
-        let as_level_1 = || atomic_file::read::<u64>(&RealDisk, &dir.path().join(NODE_FILE), 1);
         let identity = load().unwrap();
         identity.replace(&Standing::Pristine, Standing::Member { cluster: X, founders: None }).unwrap();
-        assert_eq!(as_level_1().unwrap(), Some(identity.node.0));
+        assert_eq!(identity.marked_level(), OLDEST_LEVEL);
 
-        identity.supersede(ClusterId::of_level(2)).unwrap();
+        identity.supersede(ClusterId::of_level(FEATURE_LEVEL)).unwrap();
         let upgraded = load().unwrap();
-        assert_eq!((upgraded.node, upgraded.cluster(), upgraded.marked_level()), (identity.node, Some(X), 2));
-        upgraded.mark_level(1).unwrap();
-        assert!(as_level_1().is_err());
+        upgraded.mark_level(OLDEST_LEVEL).unwrap();
+        assert_eq!((upgraded.node, upgraded.cluster()), (identity.node, Some(X)));
+        assert_eq!(upgraded.marked_level(), FEATURE_LEVEL);
+        assert!(atomic_file::read::<u64>(&RealDisk, &dir.path().join(NODE_FILE), OLDEST_LEVEL).is_err());
 
         upgraded.mark_level(FEATURE_LEVEL + 1).unwrap();
         assert!(matches!(load(), Err(StartError::FeatureLevel { level, .. }) if level == FEATURE_LEVEL + 1));
+    }
+
+    #[test]
+    fn opening_marks_a_directory_of_each_earlier_format_for_the_previous_release() {
+        for format in FIRST_LEVEL..=OLDEST_LEVEL {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join(NODE_FILE);
+            atomic_file::write(&RealDisk, &path, format, &7_u64).unwrap();
+
+            let identity = Identity::load_or_create(Arc::new(RealDisk), dir.path()).unwrap();
+            assert_eq!(identity.node, NodeId(7));
+            assert_eq!(atomic_file::version(&RealDisk, &path).unwrap(), Some(OLDEST_LEVEL));
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The feature levels that nodes announce to each other, in a header of every request and response.
 //!
-//! Level 1 releases ignore the header and send none.
+//! A peer without the header counts as level 1, and so is refused.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,10 +11,11 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 
 use crate::peer::identity::Identity;
+use crate::peer::message::Refusal;
 use crate::runtime::blocking;
 use crate::state;
 use crate::types::id::NodeId;
-use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
+use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL, OLD_RELEASE_FIX, OLDEST_LEVEL, working_level};
 use crate::view::View;
 
 const HEADER: HeaderName = HeaderName::from_static("roo-levels");
@@ -69,8 +70,13 @@ impl Levels {
         Arc::new(Self { identity, view, allowed, peers: Mutex::default() })
     }
 
-    /// The cluster's level, as applied on this node.
+    /// The level at which the cluster works, as applied on this node.
     pub(crate) fn cluster(&self) -> u8 {
+        working_level(self.stored())
+    }
+
+    /// The level in the state machine, which may be below [`OLDEST_LEVEL`]. Members of the previous release use this one.
+    pub(crate) fn stored(&self) -> u8 {
         state::feature_level(&self.view.state().records)
     }
 
@@ -98,6 +104,17 @@ impl Levels {
         self.of(node).is_some_and(|announcement| announcement.supported < level)
     }
 
+    /// Refuses a peer whose release does not understand `level`.
+    pub(crate) fn require(&self, peer: NodeId, level: u8) -> Result<(), Refusal> {
+        if self.lacks(peer, OLDEST_LEVEL) {
+            Err(Refusal::Unable { reason: format!("node {peer} runs a release before 0.11.0; {OLD_RELEASE_FIX}") })
+        } else if self.lacks(peer, level) {
+            Err(Refusal::below_level(peer, level))
+        } else {
+            Ok(())
+        }
+    }
+
     /// Adds this node's announcement to a request or response.
     pub(crate) fn announce(&self, headers: &mut HeaderMap) {
         self.own().write(headers);
@@ -113,12 +130,15 @@ impl Levels {
         peers.entry(peer).or_insert(PeerLevel { announcement, is_reported: false }).announcement = announcement;
     }
 
-    /// Logs, once for each peer, that it is refused because it does not understand `level`.
-    pub(crate) fn report_refusal(&self, peer: NodeId, address: &str, level: u8) {
+    /// As [`require`](Self::require), and logs the first refusal of each peer.
+    pub(crate) fn require_and_log(&self, peer: NodeId, address: &str, level: u8) -> Result<(), Refusal> {
+        let Err(Refusal::Unable { reason }) = self.require(peer, level) else { return Ok(()) };
+
         let is_reported = self.peers.lock().get_mut(&peer).map(|known| std::mem::replace(&mut known.is_reported, true));
         if is_reported == Some(false) {
-            tracing::warn!(node = %peer, %address, feature_level = level, "refused a node whose release is below the cluster's feature level; upgrade it");
+            tracing::warn!(%address, "refused a node: {reason}");
         }
+        Err(Refusal::Unable { reason })
     }
 
     /// Makes the data directory refuse releases below `level`. Durable when it returns.

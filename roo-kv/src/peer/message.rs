@@ -11,7 +11,6 @@ use crate::peer::identity::{RescuesForm, Standing};
 use crate::raft::{ActivityTimes, Position};
 use crate::snapshot::SnapshotId;
 use crate::state::Lineage;
-use crate::types::appended;
 use crate::types::call::CallError;
 use crate::types::command::{Reply, Request};
 use crate::types::id::{ClusterId, LeaseId, NodeId, Revision};
@@ -85,7 +84,7 @@ pub(crate) enum Ask {
     },
     /// Where your log ends.
     LastLog,
-    /// What your scheduler reports. Releases without this kind fail the request.
+    /// What your scheduler reports.
     Placement,
     /// Make your data directory refuse releases below this feature level, if you announce it.
     MarkLevel {
@@ -97,21 +96,20 @@ pub(crate) enum Ask {
         #[serde(with = "crate::types::value_bytes")]
         request: Bytes,
     },
-    /// Your [`Progress`] counters for the caller. Releases up to 0.7.0 fail the request.
+    /// Your [`Progress`] counters for the caller.
     Progress {
         /// The counters differed between the caller's last two requests.
         is_advancing: bool,
     },
-    /// The [`Summary`] of your cluster, which need not be the caller's. Releases up to 0.8.0 fail the request.
+    /// The [`Summary`] of your cluster, which need not be the caller's.
     Summary,
-    /// Your [`History`], if you lead. Releases up to 0.8.0 fail the request.
+    /// Your [`History`], if you lead.
     History,
-    /// The caller is stopping: give its vote to a learner, if you lead. Releases up to 0.9.0 fail the request.
+    /// The caller is stopping: give its vote to a learner, if you lead.
     HandOverVote,
-    /// Your [`Availability`]. Releases up to 0.9.0 fail the request.
+    /// Your [`Availability`].
     Availability,
     /// You are the only voter, and the caller keeps another history of your cluster. Answer with your [`Summary`].
-    /// Releases up to 0.9.0 fail the request.
     Diverged(Box<Summary>),
 }
 
@@ -140,21 +138,17 @@ pub(crate) struct Summary {
     /// The clusters that were rescued from this one, and to which it does not yield.
     pub(crate) refused_rescues: Vec<ClusterId>,
     pub(crate) timeline: Timeline,
-    /// The number of voters. Releases up to 0.9.0 do not send it.
-    #[serde(deserialize_with = "appended::or_default")]
+    /// The number of voters.
     pub(crate) voters: Option<u64>,
 }
 
 /// When a cluster was active and when it was rescued, in milliseconds since 1970 by the sender's clock.
-///
-/// It ends in [`appended`] fields, so only such fields may follow it in a message.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Timeline {
     pub(crate) now: u64,
     pub(crate) activity: ActivityTimes,
     pub(crate) rescues: RescuesForm,
     /// The position of `activity`.
-    #[serde(deserialize_with = "appended::or_default")]
     pub(crate) position: Option<Position>,
 }
 
@@ -252,31 +246,12 @@ pub(crate) enum Refusal {
     OtherCluster { cluster: Option<ClusterId> },
     #[error("the peer refused the request: {reason}")]
     Unable { reason: String },
-    /// For a node that asks to join. Only a peer that supports [`NO_LEADER_LEVEL`] can decode it.
+    /// For a node that asks to join.
     #[error("the peer refused the request: the cluster has no leader now")]
     NoLeader,
 }
 
-/// The first feature level whose releases have [`Refusal::NoLeader`].
-const NO_LEADER_LEVEL: u8 = 7;
-/// What releases up to 0.5.0 send and expect instead. It is part of their protocol, and must not be reworded.
-const NO_LEADER_IN_0_5: &str = "the cluster has no leader now";
-
 impl Refusal {
-    /// [`Self::NoLeader`], in the form that a peer understands whose release supports the feature level `supported`.
-    pub(crate) fn no_leader(supported: u8) -> Self {
-        if supported >= NO_LEADER_LEVEL { Self::NoLeader } else { Self::Unable { reason: NO_LEADER_IN_0_5.to_owned() } }
-    }
-
-    /// Whether it is either form of [`Self::no_leader`].
-    pub(crate) fn is_no_leader(&self) -> bool {
-        match self {
-            Self::NoLeader => true,
-            Self::Unable { reason } => reason == NO_LEADER_IN_0_5,
-            Self::OtherCluster { .. } => false,
-        }
-    }
-
     /// For a node whose release does not understand the cluster's feature level.
     pub(crate) fn below_level(node: NodeId, level: u8) -> Self {
         Self::Unable { reason: format!("the cluster is at feature level {level}; upgrade node {node}") }
@@ -427,22 +402,5 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
         Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|e| fault(e.to_string())),
         Some((version, _)) => Err(fault(format!("unknown format {version}"))),
         None => Err(fault("empty".to_owned())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-    use crate::types::level::FEATURE_LEVEL;
-
-    #[test]
-    fn a_peer_gets_the_no_leader_refusal_of_its_release() {
-        let of_0_5 = Refusal::Unable { reason: "the cluster has no leader now".to_owned() };
-        for (supported, expected) in [(6, of_0_5), (FEATURE_LEVEL, Refusal::NoLeader)] {
-            let received: Refusal = decode(&encode(&Refusal::no_leader(supported)).unwrap()).unwrap();
-            assert!(received == expected && received.is_no_leader(), "{received:?}");
-        }
-        assert!(!Refusal::below_level(NodeId(1), 2).is_no_leader());
     }
 }

@@ -109,17 +109,19 @@ impl Links {
         if matches!(answer, Err(LinkError::Lost(_))) {
             self.forget(node, channel).await;
         }
-        let answer = answer?;
 
         // Every snapshot transfer begins with a question, so an older release is never sent one.
-        let level = self.levels.cluster();
-        if self.levels.lacks(node, level) {
-            return Err(Refusal::below_level(node, level).into());
-        }
+        self.check_release(node)?;
+        let answer = answer?;
         if !self.identity.is_foreign(answer.cluster()) {
             self.book.heard(node);
         }
         Ok(answer)
+    }
+
+    /// Fails if the node's last message came from a release that does not understand the cluster's feature level.
+    fn check_release(&self, node: NodeId) -> Result<(), Refusal> {
+        self.levels.require(node, self.levels.cluster())
     }
 
     /// Whether a recent connection to `address` failed because the node there has another secret.
@@ -150,6 +152,7 @@ impl Links {
         path: &'static str,
         frames: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<Body, LinkError> {
+        self.check_release(node)?;
         let tether = Tether::new(frames);
         let connection = self.connection(channel, node, hint).await?;
         let body = StreamBody::new(tether.frames().map(|bytes| bytes.map(Frame::data))).boxed_unsync();
@@ -158,6 +161,8 @@ impl Links {
             self.forget(node, channel).await;
         }
 
+        // This response may be the first message that names the node's release.
+        self.check_release(node)?;
         let response = response?;
         if response.status() != StatusCode::OK {
             let reason = format!("status {}", response.status());

@@ -3,16 +3,14 @@
 //! Only the receiver knows whether bytes arrive, because sockets and relays buffer megabytes. So while a response is late,
 //! the sender polls the receiver's byte count over the control connection.
 //!
-//! If no further bytes arrive for 5 s, the leader sends the log entries again. Nodes of release 0.7.0 or older do not
-//! report how many bytes have arrived. Log entries still reach such a node, but the write may return `outcome-unknown`
-//! first.
+//! If no further bytes arrive for 5 s, the leader sends the log entries again.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::dial::Channel;
-use super::message::{Answer, Ask, Refusal};
+use super::message::{Answer, Ask};
 use super::pool::{LinkError, Links};
 use crate::types::id::NodeId;
 
@@ -20,9 +18,6 @@ use crate::types::id::NodeId;
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Releases up to 0.7.0 report no progress. A message to one of them gets this long, provided that the node responds.
-const UNREPORTED_MAX: Duration = Duration::from_mins(30);
 
 /// What a message carries.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,12 +36,6 @@ pub(crate) struct Transfer<'a> {
     pub(crate) payload: Payload,
     /// How long it may go without progress.
     pub(crate) idle_timeout: Duration,
-}
-
-enum Report {
-    /// A number that changes when the transfer advances.
-    Position(u64),
-    Unsupported,
 }
 
 impl Transfer<'_> {
@@ -80,36 +69,29 @@ impl Transfer<'_> {
             let deadline = (advanced + self.idle_timeout).min(responded + SILENCE_MAX);
             let Some(time_left) = deadline.checked_duration_since(Instant::now()) else { return };
 
-            if let Some(report) = self.poll(is_advancing, time_left).await {
+            if let Some(new) = self.poll(is_advancing, time_left).await {
                 responded = Instant::now();
-                match report {
-                    Report::Position(new) => {
-                        is_advancing = position.replace(new).is_some_and(|old| old != new);
-                        if is_advancing {
-                            advanced = responded;
-                            self.record_advance();
-                        }
-                    }
-                    Report::Unsupported => advanced = responded.min(started + UNREPORTED_MAX),
+                is_advancing = position.replace(new).is_some_and(|old| old != new);
+                if is_advancing {
+                    advanced = responded;
+                    self.record_advance();
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn poll(&self, is_advancing: bool, timeout: Duration) -> Option<Report> {
-        let remote = match self.links.ask(self.node, self.hint, Ask::Progress { is_advancing }, timeout).await {
-            Ok(Answer::Progress(progress)) => progress,
-            Err(LinkError::Refused(Refusal::Unable { .. })) => return Some(Report::Unsupported),
-            _ => return None,
-        };
+    /// A number that changes when the transfer advances. `None` if the peer does not report it in time.
+    async fn poll(&self, is_advancing: bool, timeout: Duration) -> Option<u64> {
+        let answer = self.links.ask(self.node, self.hint, Ask::Progress { is_advancing }, timeout).await;
+        let Ok(Answer::Progress(remote)) = answer else { return None };
 
         let mut position = remote.received_bytes;
         if self.payload == Payload::Proposal {
             let response_bytes = self.links.transfers.progress(self.node).received_bytes;
             position = position.wrapping_add(remote.write_steps).wrapping_add(response_bytes);
         }
-        Some(Report::Position(position))
+        Some(position)
     }
 
     fn record_advance(&self) {

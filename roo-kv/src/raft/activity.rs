@@ -43,7 +43,7 @@ const SAVE_INTERVAL_MS: u64 = 100;
 pub(crate) struct ActivityTimes {
     pub(crate) written: Option<u64>,
     pub(crate) worked: Option<u64>,
-    /// The moment `worked` without a clock. Releases up to 0.9.0 lack it, so files and messages have it at their end.
+    /// The moment `worked` without a clock. Files from releases up to 0.9.0 lack it, so files and messages have it at their end.
     #[serde(skip)]
     pub(crate) position: Option<Position>,
 }

@@ -18,7 +18,7 @@ use crate::secret::seal::Sealer;
 use crate::types::error::SecretError;
 
 /// The fewest characters of a secret.
-pub const SECRET_CHARS_MIN: usize = 16;
+pub(crate) const SECRET_CHARS_MIN: usize = 16;
 
 /// Separates our keys from those of any other program that is fed the same text.
 const SALT: &[u8] = b"roo-kv/secret/1";
@@ -34,7 +34,7 @@ const ED25519_PKCS8_HEAD: [u8; 16] =
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
-    /// Takes any text of at least [`SECRET_CHARS_MIN`] characters; white space around it is ignored.
+    /// Takes any text of at least `SECRET_CHARS_MIN` characters; white space around it is ignored.
     ///
     /// # Errors
     /// [`SecretError::TooShort`].

@@ -36,7 +36,7 @@ impl Sealer {
 
     /// Opens what `other` seals, too.
     #[must_use]
-    pub fn also_opens(mut self, other: &Self) -> Self {
+    pub(crate) fn also_opens(mut self, other: &Self) -> Self {
         self.others.push(other.own.clone());
         self
     }

@@ -180,7 +180,7 @@ fn a_leader_without_a_quorum_and_its_last_follower_both_report_the_loss() {
             let status = scene.status(host);
             assert_eq!((&status.phase, status.leader), (&Phase::NoLeader, None));
             assert_ne!(status.role, Role::Leader);
-            let advice = status.quorum_advice().unwrap();
+            let advice = status.quorum_wait().unwrap().to_string();
             assert!(advice.contains("needs 2 of 3 voters") && advice.contains("`roo rescue`"), "{advice}");
         }
         lost.iter().for_each(|host| scene.world.start(*host));

@@ -19,6 +19,8 @@ pub(crate) use apply::Applier;
 pub(crate) use cost::effort;
 pub(crate) use history::{Past, history_bytes, oldest, past};
 #[cfg(test)]
+pub(crate) use layout::LEVEL_KEY;
+#[cfg(test)]
 pub(crate) use layout::history_key;
 pub(crate) use layout::{
     META_KEY, attached_in, attached_of, entry_key, entry_prefix, is_backed_up, lease_key, lease_of, lease_prefix,

@@ -9,10 +9,11 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::Handle;
 
 use super::Store;
-use crate::node::topics::{CALLS_LEVEL, check_size};
+use crate::node::topics::check_size;
 use crate::peer::{Answer, Ask, Channel, LinkError};
 use crate::types::call::CallError;
 use crate::types::id::NodeId;
+use crate::types::level::OLDEST_LEVEL;
 
 impl Store {
     /// Answers the calls of `topic` on this node, in place of an earlier handler. The handler gets the caller and the
@@ -65,7 +66,7 @@ impl Store {
                 Ok(Answer::Called { response }) => Ok(response),
                 Ok(Answer::CallFailed(error)) => Err(error),
                 Ok(_) => Err(CallError::Unreachable { reason: "unexpected response".to_owned() }),
-                Err(LinkError::Refused(_)) if node.levels.lacks(member, CALLS_LEVEL) => Err(CallError::Unsupported),
+                Err(LinkError::Refused(_)) if node.levels.lacks(member, OLDEST_LEVEL) => Err(CallError::Unsupported),
                 Err(error) => Err(CallError::Unreachable { reason: error.to_string() }),
             }
         })

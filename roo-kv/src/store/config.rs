@@ -41,4 +41,8 @@ pub struct Config {
     /// Keys that whoever uses the store writes by itself and makes anew. A node alone whose store never holds any other,
     /// and that has peers, may give up its cluster for that of a peer.
     pub is_negligible: fn(&str) -> bool,
+    /// The feature level that the node announces until [`Store::announce_feature_level`](crate::Store::announce_feature_level).
+    /// The cluster does not rise above it meanwhile, so the previous release can still take the node's place. A value below
+    /// the level of the data directory, or below [`OLDEST_LEVEL`](crate::OLDEST_LEVEL), counts as that level.
+    pub feature_level: u8,
 }

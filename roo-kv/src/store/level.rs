@@ -1,27 +1,16 @@
 //! The feature level, as users of the store see it. `tasks::feature_level` raises it.
 
-use super::config::Config;
-use super::{Store, start};
-use crate::types::error::StartError;
+use super::Store;
 use crate::types::level::{FeatureLevels, LevelError};
 
 impl Store {
-    /// As [`start`](Self::start), but the node announces only `level` until
-    /// [`announce_feature_level`](Self::announce_feature_level) is called. The cluster does not rise above that meanwhile, so
-    /// an older release can still take the node's place. It has no effect in a cluster that is at a higher level already.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
-    pub async fn start_at_level(config: Config, level: u8) -> Result<Self, StartError> {
-        start::start(config, level).await
-    }
-
     /// Announces [`FEATURE_LEVEL`](crate::FEATURE_LEVEL) from now on.
     pub fn announce_feature_level(&self) {
         self.node.levels.allow_all();
     }
 
-    /// The cluster's feature level, as applied on this node. It never falls. No I/O.
+    /// The cluster's feature level, as applied on this node. It never falls, and is at least
+    /// [`OLDEST_LEVEL`](crate::OLDEST_LEVEL). No I/O.
     #[must_use]
     pub fn feature_level(&self) -> u8 {
         self.node.levels.cluster()

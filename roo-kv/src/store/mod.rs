@@ -8,6 +8,8 @@ mod findings;
 mod keys;
 mod leases;
 mod level;
+#[cfg(test)]
+mod level_test;
 mod opaque;
 pub(crate) mod rpc_handler;
 mod serving;
@@ -40,7 +42,6 @@ use crate::store::opaque::Opaque;
 use crate::types::error::{Error, RestoreError, StartError};
 use crate::types::event::WatchError;
 use crate::types::id::{ClusterId, Revision};
-use crate::types::level::FEATURE_LEVEL;
 use crate::types::membership::MemberChange;
 use crate::types::status::{Phase, Remedy, Status};
 use crate::types::wait::Wait;
@@ -86,7 +87,7 @@ impl Store {
     /// # Errors
     /// [`StartError`] says what to do.
     pub async fn start(config: Config) -> Result<Self, StartError> {
-        start::start(config, FEATURE_LEVEL).await
+        start::start(config).await
     }
 
     /// Whether a store can be started on `data_dir`, as far as its log and snapshots tell: they are read as a start would
@@ -127,6 +128,9 @@ impl Store {
 
     /// Puts a backup into a cluster that holds nothing yet, on all nodes, in one step.
     ///
+    /// `policy` decides about the entries under [`RestoreOptions::counted`], and can leave entries of the backup out. Those
+    /// entries are checked last just before the final step, not as part of it.
+    ///
     /// If the future is dropped, it is in place or it is not.
     ///
     /// # Errors
@@ -135,29 +139,16 @@ impl Store {
         &self,
         pieces: impl futures_util::Stream<Item = std::io::Result<Bytes>> + Send,
         options: RestoreOptions,
-    ) -> Result<RestoreOutcome, RestoreError> {
-        self.restore_boxed(pieces.boxed(), options, None).await
-    }
-
-    /// As [`restore`](Self::restore), but `policy` decides about the entries under [`RestoreOptions::counted`], and can
-    /// leave entries of the backup out. Those entries are checked last just before the final step, not as part of it.
-    ///
-    /// # Errors
-    /// As [`restore`](Self::restore).
-    pub async fn restore_with(
-        &self,
-        pieces: impl futures_util::Stream<Item = std::io::Result<Bytes>> + Send,
-        options: RestoreOptions,
         policy: Arc<dyn RestorePolicy>,
     ) -> Result<RestoreOutcome, RestoreError> {
-        self.restore_boxed(pieces.boxed(), options, Some(policy)).await
+        self.restore_boxed(pieces.boxed(), options, policy).await
     }
 
     fn restore_boxed<'a>(
         &'a self,
         pieces: BoxStream<'a, std::io::Result<Bytes>>,
         options: RestoreOptions,
-        policy: Option<Arc<dyn RestorePolicy>>,
+        policy: Arc<dyn RestorePolicy>,
     ) -> BoxFuture<'a, Result<RestoreOutcome, RestoreError>> {
         Box::pin(self.node.backups.restore(pieces, options, policy, || self.feature_levels()))
     }
@@ -260,12 +251,6 @@ impl Store {
 
     fn hand_over_vote_boxed(&self) -> BoxFuture<'_, ()> {
         Box::pin(handover::before_stop(&self.node, &self.cluster.membership))
-    }
-
-    /// How long this node has had no leader with a quorum, counted from its start at most; `None` while it is ready. No I/O.
-    #[must_use]
-    pub fn leaderless_for(&self) -> Option<Duration> {
-        self.node.quorum.leaderless_for()
     }
 
     /// What this node waits for; `None` if it is ready or has failed. No I/O.

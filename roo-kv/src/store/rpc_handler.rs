@@ -24,7 +24,7 @@ use crate::raft::{LogId, LogStore, Raft, Room, Types, Vote, announced};
 use crate::runtime::blocking;
 use crate::snapshot::Arrival;
 use crate::types::id::{ClusterId, NodeId, Revision};
-use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
+use crate::types::level::{FEATURE_LEVEL, OLDEST_LEVEL};
 use crate::types::log::{LogIdForm, Peer, VoteForm};
 use crate::types::status::Phase;
 
@@ -103,7 +103,7 @@ impl RpcHandler {
                 Ok(Answer::Applied(self.await_applied(revision, timeout_ms).await))
             }
             Ask::Room => Ok(Answer::Room(self.node.log.room() == Room::Enough)),
-            Ask::Change(change) => Ok(Answer::Changed(self.cluster.membership.change_here(change).await)),
+            Ask::Change(change) => Ok(Answer::Changed(self.cluster.membership.change_as_leader(change).await)),
             Ask::IsMember { node, passed_on } => self.is_member(node, passed_on).await,
             Ask::LastLog => Ok(Answer::LastLog(self.node.raft.last_log().await)),
             Ask::Placement => Ok(Answer::Placement(self.cluster.departure.placement().await)),
@@ -157,13 +157,17 @@ impl RpcHandler {
     fn hello(&self, peer: NodeId, remote: IpAddr, hello: &Hello) -> Answer {
         let address = address_of(hello, remote);
         // Who it is was proved; what it says of itself need not be so.
-        if hello.node == peer {
+        if hello.node == peer && !self.node.levels.lacks(peer, OLDEST_LEVEL) {
             self.node.handshake.meet(hello, &address);
         }
-        let level = self.node.levels.cluster();
-        let hello = if self.node.levels.lacks(peer, level) {
-            self.node.levels.report_refusal(peer, &address, level);
-            self.node.handshake.refuse(hello, level)
+
+        let levels = &self.node.levels;
+        let is_refused = levels.require_and_log(peer, &address, levels.cluster()).is_err();
+        // Only the stored level proves that the cluster has gone on without the peer. If one node of a 0.10.0 cluster is
+        // upgraded too far, the other nodes must keep serving.
+        let stored = levels.stored();
+        let hello = if is_refused && levels.lacks(peer, stored) {
+            self.node.handshake.refuse(hello, stored)
         } else {
             self.node.handshake.hello()
         };
@@ -171,6 +175,7 @@ impl RpcHandler {
     }
 
     async fn grant(&self, peer: NodeId, cluster: ClusterId, attempt: u64, address: String) -> Result<Answer, Refusal> {
+        self.node.levels.require(peer, self.node.levels.cluster())?;
         let identity = Arc::clone(&self.node.identity);
         let granting = blocking(move || identity.grant(peer, cluster, attempt, &address));
         let granted = granting.await.map_err(unable)?;
@@ -197,40 +202,33 @@ impl RpcHandler {
             if !self.node.raft.members().contains_key(&joiner) {
                 self.cluster.membership.prepare_join().await;
                 let adding = self.node.raft.add_learner(joiner.0, Peer::at(address.clone()), false);
-                adding.await.map_err(|error| self.join_failure(peer, error))?;
+                adding.await.map_err(|error| self.join_failure(error))?;
                 tracing::info!(node = %joiner, %address, "a node is joining the cluster");
             }
             return Ok(Answer::Joined);
         }
 
         let Some((leader, hint)) = self.node.raft.leader().filter(|(leader, _)| *leader != self.node.id()) else {
-            return Err(self.no_leader(peer));
+            return Err(Refusal::NoLeader);
         };
         let ask = Ask::Join { node: joiner, address };
         self.node
             .links
             .ask(leader, hint.as_deref(), ask, FORWARD_PATIENCE)
             .await
-            .map_err(|error| self.join_failure(peer, error))
+            .map_err(|error| self.join_failure(error))
     }
 
     /// Raft remembers its last leader during a quorum loss, so only the status shows that cause.
-    fn join_failure(&self, peer: NodeId, error: impl ToString) -> Refusal {
-        if self.node.lifecycle.status.borrow().phase == Phase::NoLeader { self.no_leader(peer) } else { unable(error) }
-    }
-
-    fn no_leader(&self, peer: NodeId) -> Refusal {
-        Refusal::no_leader(self.node.levels.of(peer).map_or(FIRST_LEVEL, |announcement| announcement.supported))
+    fn join_failure(&self, error: impl ToString) -> Refusal {
+        if self.node.lifecycle.status.borrow().phase == Phase::NoLeader { Refusal::NoLeader } else { unable(error) }
     }
 
     /// Refuses an older release from the moment that this node's directory is marked, which is before the level rises.
     fn check_joiner_level(&self, peer: NodeId, joiner: NodeId, address: &str) -> Result<(), Refusal> {
         let levels = &self.node.levels;
         let level = levels.own().marked;
-        if levels.lacks(peer, level) {
-            levels.report_refusal(peer, address, level);
-            return Err(Refusal::below_level(peer, level));
-        }
+        levels.require_and_log(peer, address, level)?;
         // A member that forwards the request has made this check, but only against its own mark.
         if peer != joiner && levels.of(peer).is_some_and(|forwarder| forwarder.marked < level) {
             return Err(unable("the cluster's feature level is rising; try again"));
@@ -266,10 +264,7 @@ impl RpcHandler {
 
     /// Lets only messages of the own cluster through, from releases that understand its feature level.
     async fn admit(&self, peer: NodeId, cluster: Option<ClusterId>) -> Result<(), Refusal> {
-        let level = self.node.levels.cluster();
-        if self.node.levels.lacks(peer, level) {
-            return Err(Refusal::below_level(peer, level));
-        }
+        self.node.levels.require(peer, self.node.levels.cluster())?;
         let own = self.node.identity.cluster();
         let Some(cluster) = cluster else { return Err(Refusal::OtherCluster { cluster: own }) };
         if own == Some(cluster) {
@@ -314,7 +309,9 @@ impl Handler for RpcHandler {
 
     async fn call(&self, peer: NodeId, remote: IpAddr, envelope: Envelope) -> Answer {
         // A node whose store has stopped still makes application calls, but takes no part in Raft.
-        if !self.node.identity.is_foreign(envelope.cluster) && !matches!(envelope.ask, Ask::Call { .. }) {
+        let is_call = matches!(envelope.ask, Ask::Call { .. });
+        let is_refused = self.node.levels.lacks(peer, self.node.levels.cluster());
+        if !is_call && !is_refused && !self.node.identity.is_foreign(envelope.cluster) {
             self.node.book.heard(peer);
         }
         self.answer(peer, remote, envelope).await.unwrap_or_else(Answer::Refused)

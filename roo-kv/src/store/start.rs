@@ -62,13 +62,13 @@ const HEARTBEAT_MS: u64 = 100;
 /// How long a snapshot may go without progress. The receiver verifies and installs it after the last byte.
 const SNAPSHOT_TIMEOUT_MS: u64 = 600_000;
 
-/// Opens the data directory, starts a node, and serves its Raft port. `level` is the feature level to announce.
-pub(crate) fn start(config: Config, level: u8) -> BoxFuture<'static, Result<Store, StartError>> {
+/// Opens the data directory, starts a node, and serves its Raft port.
+pub(crate) fn start(config: Config) -> BoxFuture<'static, Result<Store, StartError>> {
     // A future is compiled in the crate that polls it. Boxed here, Raft gets this crate's optimisation level.
-    Box::pin(open_and_listen(config, level))
+    Box::pin(open_and_listen(config))
 }
 
-async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError> {
+async fn open_and_listen(config: Config) -> Result<Store, StartError> {
     check_addresses(&config)?;
     let opened = Opened::open(&config.data_dir, config.is_negligible).await?;
     let listener_address = config.listener.local_addr().map_err(|source| io_fault(&config.data_dir, source))?;
@@ -108,7 +108,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         orchestrator: config.orchestrator,
         start_delay: config.start_delay,
         clearance,
-        level,
+        level: config.feature_level,
         raft: raft_config(),
         tracker,
         stop: stop.clone(),

@@ -8,15 +8,16 @@ use tokio::time::Instant;
 
 use super::keys::expectation;
 use super::*;
+use crate::node::lease_clock::LeaseStatus;
 use crate::tasks::history_compaction;
 use crate::types::command::Command;
 use crate::types::key::Key;
 use crate::types::txn::{Expect, Op, OpResult, PutOptions, ReadLevel, Scan, Txn, VALUE_BYTES_MAX};
 use crate::{Peers, Secret, VotersMax};
 
-const DEADLINE: Duration = Duration::from_secs(120);
+pub(super) const DEADLINE: Duration = Duration::from_secs(120);
 
-fn config(dir: &Path, peers: Peers) -> Config {
+pub(super) fn config(dir: &Path, peers: Peers) -> Config {
     Config {
         data_dir: dir.to_owned(),
         listener: TcpListener::bind("127.0.0.1:0").unwrap(),
@@ -29,6 +30,7 @@ fn config(dir: &Path, peers: Peers) -> Config {
         dead_after: Duration::ZERO,
         voters_max: VotersMax::default(),
         is_negligible: |_| false,
+        feature_level: crate::FEATURE_LEVEL,
     }
 }
 
@@ -215,8 +217,8 @@ async fn the_time_of_leases_stands_still_while_a_leader_has_no_quorum() {
 
     // As if half of its time were over.
     let leases = &one.node.lessor.clock;
-    leases.hold(Instant::now() - TTL / 2);
-    let has_more = || matches!(leases.left(id, Instant::now()), Some(Some((_, left))) if left > TTL / 2);
+    leases.postpone_expiries(Instant::now() - TTL / 2);
+    let has_more = || matches!(leases.status(id, Instant::now()), LeaseStatus::Alive { left, .. } if left > TTL / 2);
     let held = async {
         while !has_more() {
             tokio::task::yield_now().await;

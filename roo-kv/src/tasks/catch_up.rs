@@ -61,7 +61,7 @@ async fn keep_current(node: &Node) {
 }
 
 async fn catch_up(node: &Node) -> Option<()> {
-    // A lone leader of release 0.9.0 or earlier confirms reads for nodes of another history too.
+    // A lone leader confirms reads for a node of another history until that node has told it of the conflict.
     if node.raft.leader().is_some_and(|(leader, _)| node.diverged.side_of(leader) == Some(Side::LoneLeader)) {
         return None;
     }

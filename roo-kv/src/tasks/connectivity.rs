@@ -20,7 +20,6 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::node::Node;
-use crate::node::topics::CALLS_LEVEL;
 use crate::peer::{Answer, Ask};
 use crate::raft::Room;
 use crate::types::id::NodeId;
@@ -63,7 +62,7 @@ struct State {
     own: Report,
     /// The recent responses to probes: the voter, when it responded, and the round-trip time.
     responses: Vec<(NodeId, Instant, Duration)>,
-    /// Older releases send no report.
+    /// The last report of each voter, and when it arrived.
     reports: BTreeMap<NodeId, (Instant, Report)>,
     /// When each voter last probed this node.
     probed_by: BTreeMap<NodeId, Instant>,
@@ -124,7 +123,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             // It fails only if Raft has stopped.
             drop(node.raft.trigger().transfer_leader(successor.0).await);
         }
-        voters.retain(|voter| is_voter && voter.id != node.id() && !node.levels.lacks(voter.id, CALLS_LEVEL));
+        voters.retain(|voter| is_voter && voter.id != node.id());
         for voter in voters {
             let probing = probe(Arc::clone(&node), Arc::clone(&state), voter);
             node.lifecycle.tracker.spawn(node.lifecycle.stop.clone().run_until_cancelled_owned(probing));

@@ -39,7 +39,7 @@ async fn hand_over(node: &Node) {
     for voter in voters {
         let asked = node.links.ask(voter.id, Some(&voter.address), Ask::Room, ATTEMPT_PATIENCE).await;
         if matches!(asked, Ok(Answer::Room(true))) {
-            tracing::warn!(heir = %voter.id, "the disk is full; transferring leadership");
+            tracing::warn!(successor = %voter.id, "the disk is full; transferring leadership");
             if let Err(error) = node.raft.trigger().transfer_leader(voter.id.0).await {
                 tracing::debug!(%error, "cannot transfer leadership");
             }

@@ -7,6 +7,9 @@
 //!
 //! So no member can run an older release by the time that the level is in effect, whichever step a crash interrupts. A node
 //! that joins later marks its directory before it stores the leader's first entry or snapshot.
+//!
+//! A stored level below [`OLDEST_LEVEL`](crate::OLDEST_LEVEL) rises in the same way, because members of the previous release
+//! refuse writes that need more than the stored level.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +39,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 
 async fn raise_when_possible(node: &Node) {
     let mut metrics = node.raft.metrics();
-    while node.levels.cluster() < FEATURE_LEVEL {
+    while node.levels.stored() < FEATURE_LEVEL {
         let is_due = node.raft.has_recent_quorum() && next_level(node, &node.raft.members()).is_some();
         if is_due && let Err(reason) = raise(node).await {
             tracing::debug!(reason, "cannot raise the feature level yet");
@@ -48,10 +51,10 @@ async fn raise_when_possible(node: &Node) {
     }
 }
 
-/// The lowest level that the members announce, if all are reachable and it is above the cluster's.
+/// The lowest level that the members announce, if all are reachable and it is above the stored one.
 fn next_level(node: &Node, members: &BTreeMap<NodeId, Peer>) -> Option<u8> {
     let lowest = members.keys().map(|id| node.announced_level(*id)).min().flatten();
-    lowest.filter(|level| *level > node.levels.cluster())
+    lowest.filter(|level| *level > node.levels.stored())
 }
 
 async fn raise(node: &Node) -> Result<(), String> {

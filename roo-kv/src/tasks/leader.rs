@@ -44,7 +44,7 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<MembershipManager>) {
             Some(_) => {
                 reign = None;
                 // Nobody can keep them alive meanwhile.
-                node.lessor.clock.hold(Instant::now());
+                node.lessor.clock.postpone_expiries(Instant::now());
             }
             None => {
                 reign = None;
@@ -61,14 +61,14 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<MembershipManager>) {
 fn next_check(node: &Node) -> Instant {
     let next = node.lifecycle.next_check(PAUSE);
     let prompt = Instant::now() + PAUSE;
-    if next > prompt && node.lessor.clock.has_end_by(next) { prompt } else { next }
+    if next > prompt && node.lessor.clock.has_deadline_by(next) { prompt } else { next }
 }
 
 async fn end_leases(node: &Arc<Node>, term: u64) {
     if !node.lessor.knows_leases(term) && !take_over_leases(node, term).await {
         return;
     }
-    let ended = node.lessor.clock.ended(Instant::now());
+    let ended = node.lessor.clock.take_expired(Instant::now());
     if !ended.is_empty() {
         node.lifecycle.tracker.spawn(time_out(Arc::clone(node), term, ended));
     }
@@ -79,31 +79,33 @@ async fn time_out(node: Arc<Node>, term: u64, leases: Vec<LeaseId>) {
     let leads = |_: &LeaseId| std::future::ready(node.lessor.knows_leases(term) && !node.lifecycle.stop.is_cancelled());
     let end = |id| async move {
         let ended = node.proposer.write(Command::LeaseTimeOut { id, term }).await;
-        let gone = matches!(ended, Ok(Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }));
-        node.lessor.clock.finished(id, gone);
+        match ended {
+            Ok(Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }) => node.lessor.clock.remove(id),
+            _ => node.lessor.clock.retry_expiry(id),
+        }
     };
     stream::iter(leases).take_while(leads).for_each_concurrent(TIME_OUTS_AT_ONCE, end).await;
 }
 
 async fn take_over_leases(node: &Arc<Node>, term: u64) -> bool {
-    node.lessor.clock.begin(term, node.view.times_replaced());
+    node.lessor.clock.start_loading(term, node.view.times_replaced());
     // Everything that was committed before this leadership must be applied, or a lease could be missed.
     let Some(index) = node.raft.confirmed_index().await else { return false };
     node.reader.applied(Some(index)).await;
-    gather_leases(node, term).await.inspect_err(|error| tracing::error!(%error, "cannot read the leases")).is_ok()
+    load_leases(node, term).await.inspect_err(|error| tracing::error!(%error, "cannot read the leases")).is_ok()
 }
 
-async fn gather_leases(node: &Node, term: u64) -> io::Result<()> {
+async fn load_leases(node: &Node, term: u64) -> io::Result<()> {
     let mut after = None;
     loop {
         // Of the present state each time: one that has ended meanwhile must not come back.
         let page = state::leases_after(&node.view.state().records, after, TAKEN_AT_ONCE)?;
         let leases = page.iter().map(|(id, record)| (*id, Duration::from_millis(record.ttl_ms)));
+        node.lessor.clock.load(term, leases, Instant::now());
         if page.len() < TAKEN_AT_ONCE {
-            node.lessor.clock.take_over(term, leases, Instant::now());
+            node.lessor.clock.finish_loading(term, Instant::now());
             return Ok(());
         }
-        node.lessor.clock.gather(term, leases, Instant::now());
         after = page.last().map(|(id, _)| *id);
         tokio::task::yield_now().await;
     }

@@ -1,6 +1,6 @@
-//! Fields that a later release has appended to the very end of a message or a file.
+//! Fields that a later release has appended to the very end of a file.
 //!
-//! postcard ignores bytes after the last field that it knows, so earlier releases still read such a message.
+//! A file that an earlier release has written ends before such a field.
 
 use serde::{Deserialize, Deserializer};
 

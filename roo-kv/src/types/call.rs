@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::level::OLD_RELEASE_FIX;
+
 /// The largest request or response of a [`Store::call`](crate::Store::call).
 pub const CALL_BYTES_MAX: usize = 1 << 20;
 
@@ -26,8 +28,8 @@ pub enum CallError {
         /// The caller's timeout.
         timeout: Duration,
     },
-    /// The member runs a release without application calls.
-    #[error("the node runs an older release of Roo; upgrade it")]
+    /// The member's release is below [`OLDEST_LEVEL`](crate::OLDEST_LEVEL).
+    #[error("the node runs a release before 0.11.0; {OLD_RELEASE_FIX}")]
     Unsupported,
     /// The member has no handler for the topic.
     #[error("the node has no handler for `{topic}`; it is starting, or runs an older release of Roo")]

@@ -98,16 +98,6 @@ pub enum Error {
     },
 }
 
-impl Error {
-    /// Whether the same call may succeed a little later without anybody changing anything.
-    ///
-    /// [`Error::OutcomeUnknown`] is not among them: repeating it is only safe for writes that may happen twice.
-    #[must_use]
-    pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::NotReady { .. } | Self::NoLeader { .. } | Self::DiskFull | Self::Busy)
-    }
-}
-
 /// Why a node may not go on alone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RescueError {
@@ -229,24 +219,6 @@ pub enum StartError {
         path: PathBuf,
         /// What is wrong with it.
         fault: String,
-    },
-    /// The state is gone and neither log nor snapshot can bring it back. No longer returned: see `Damaged`.
-    #[error("the state in {} cannot be rebuilt: the log begins after entry {log_starts} and no snapshot reaches it. Keep this data directory, which may hold the secret. With an empty one, the node joins as a new member if its cluster still runs; otherwise restore a backup into that one", path.display())]
-    Unrecoverable {
-        /// The data directory.
-        path: PathBuf,
-        /// The last entry that the log no longer has.
-        log_starts: u64,
-    },
-    /// The cluster of this node was rescued without it. No longer returned: the node sets its data aside and starts.
-    #[error("{}: {}", path.display(), superseded(*cluster, *by))]
-    Superseded {
-        /// The data directory.
-        path: PathBuf,
-        /// What the cluster was.
-        cluster: ClusterId,
-        /// What it is now.
-        by: ClusterId,
     },
     /// The listener cannot be used.
     #[error("cannot listen on {address}: {source}")]

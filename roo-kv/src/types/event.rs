@@ -11,7 +11,7 @@ use crate::types::key::Key;
 use crate::types::txn::Entry;
 
 /// In how many forms a batch can be shared: see [`SharedBatch::written`].
-pub const FORMS: usize = 4;
+pub(crate) const FORMS: usize = 4;
 
 /// One thing that happened to one key. New kinds and fields go to the end: the position is the stored form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ impl SharedBatch {
         Self::new(true, entries.into_iter().map(put).collect(), revision)
     }
 
-    /// The batch in one of [`FORMS`] written forms, which mean whatever the callers agree on. It is made once for all
+    /// The batch in one of `FORMS` written forms, which mean whatever the callers agree on. It is made once for all
     /// that have the batch.
     pub fn written(&self, form: usize, make: impl FnOnce(&Batch) -> Bytes) -> Bytes {
         match self.written.get(form) {

@@ -1,4 +1,13 @@
 //! The feature level: what every member of a cluster is known to understand.
+//!
+//! The level is a record of the state machine. Data of an earlier release may have a record below [`OLDEST_LEVEL`], and keeps
+//! it while a member is down. Such a cluster still works at `OLDEST_LEVEL`, because three rules keep earlier releases away
+//! from its data:
+//!
+//! - A node marks its data directory with that level when it opens the directory.
+//! - A backup has at least that format.
+//! - A peer is refused unless its release *supports* that level. What the peer *announces* does not count: a pin or an
+//!   upgrade in progress lowers that.
 
 use serde::Serialize;
 
@@ -7,7 +16,13 @@ use crate::types::id::{ClusterId, NodeId};
 /// The highest feature level that this release understands. It is also the newest format of data directories and backups.
 pub const FEATURE_LEVEL: u8 = 9;
 
-/// The level of releases that announce none, and of a cluster whose level has never risen.
+/// The level of the previous release, which is the oldest one that may be a peer. No cluster works below this level.
+pub const OLDEST_LEVEL: u8 = 8;
+
+/// What to do about a node whose release is below [`OLDEST_LEVEL`].
+pub const OLD_RELEASE_FIX: &str = "upgrade all nodes to 0.11.0 first, or stop all nodes and upgrade them together";
+
+/// The format of the oldest data, and the level of a peer that announces none.
 pub(crate) const FIRST_LEVEL: u8 = 1;
 
 /// The cluster IDs from here to 255 above it stand for a level: see [`ClusterId::of_level`].
@@ -50,7 +65,7 @@ impl FeatureLevels {
     ///
     /// # Errors
     /// [`LevelError`] names the members that keep it from rising.
-    pub fn require(mut self, needed: u8) -> Result<(), LevelError> {
+    pub(crate) fn require(mut self, needed: u8) -> Result<(), LevelError> {
         if self.cluster >= needed {
             return Ok(());
         }
@@ -72,6 +87,11 @@ impl LevelError {
         // A node announces only its level, so an older release and a pinned level look the same.
         format!("upgrade or remove {}; if a node is upgraded already, unpin its feature level", nodes.join(", "))
     }
+}
+
+/// The level at which a cluster works whose state machine has recorded the level `stored`.
+pub(crate) fn working_level(stored: u8) -> u8 {
+    stored.max(OLDEST_LEVEL)
 }
 
 impl ClusterId {

@@ -138,7 +138,7 @@ pub enum ChangeError {
     },
     /// There is no other voter that could lead.
     #[error("cannot transfer leadership: no other voter responds; start one first")]
-    NoHeir,
+    NoSuccessor,
 }
 
 /// What became of a change that was asked of a supposed leader.

@@ -16,16 +16,16 @@ pub const TXN_OPS_MAX: usize = 512;
 pub const TXN_BYTES_MAX: usize = 4 << 20;
 
 /// Most bytes that the steps of one transaction may read. Single keys must fit; ranges end where it is reached.
-pub const TXN_RESULT_BYTES_MAX: usize = 4 << 20;
+pub(crate) const TXN_RESULT_BYTES_MAX: usize = 4 << 20;
 
 /// Most keys that the steps of one transaction may delete by prefix.
-pub const TXN_DELETES_MAX: usize = 10_000;
+pub(crate) const TXN_DELETES_MAX: usize = 10_000;
 
 /// Most entries that one [`Page`] holds.
 pub const PAGE_ENTRIES_MAX: usize = 10_000;
 
 /// Most bytes of values that one [`Page`] holds; the entry that passes it is the last.
-pub const PAGE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const PAGE_BYTES_MAX: usize = 16 << 20;
 
 /// What an entry takes beside its value, roughly.
 pub(crate) const ENTRY_WEIGHT: usize = 32;
@@ -164,10 +164,10 @@ pub enum Op {
     GetPrefix {
         /// Empty for all.
         prefix: String,
-        /// At most this many, and never more than [`PAGE_ENTRIES_MAX`] or [`TXN_RESULT_BYTES_MAX`].
+        /// At most this many, and never more than [`PAGE_ENTRIES_MAX`] or `TXN_RESULT_BYTES_MAX`.
         limit: u32,
     },
-    /// Remove all keys under a prefix: at most [`TXN_DELETES_MAX`], or nothing of the transaction happens.
+    /// Remove all keys under a prefix: at most `TXN_DELETES_MAX`, or nothing of the transaction happens.
     DeletePrefix {
         /// Empty for all.
         prefix: String,
@@ -272,7 +272,7 @@ pub struct Page {
 impl Txn {
     /// Whether it changes nothing, whichever branch runs.
     #[must_use]
-    pub fn only_reads(&self) -> bool {
+    pub(crate) fn only_reads(&self) -> bool {
         self.success.iter().chain(&self.failure).all(Op::is_read)
     }
 

@@ -466,6 +466,7 @@ fn directories(paths: &[&str]) -> Result<Vec<PathBuf>, String> {
     paths.iter().copied().map(directory).collect()
 }
 
+/// A level below [`roo_kv::OLDEST_LEVEL`] may remain from an earlier upgrade, and counts as that level.
 fn feature_level(text: &str) -> Result<u8, String> {
     let level = text.parse().ok().filter(|level| (1..=FEATURE_LEVEL).contains(level));
     level.ok_or_else(|| format!("invalid feature level {}: expected a number from 1 to {FEATURE_LEVEL}", quote(text)))

@@ -142,7 +142,7 @@ pub(crate) async fn poll(store: &Store) {
     }
 }
 
-/// The machine's time, the cluster's time and the uptime, in milliseconds. Releases up to 0.6.0 send and read only the first.
+/// The machine's time, the cluster's time and the uptime, in milliseconds.
 pub(crate) type Response = (i64, i64, u64);
 
 pub(crate) fn response() -> Response {
@@ -153,10 +153,11 @@ pub(crate) fn response() -> Response {
 async fn read(store: &Store, node: NodeId) -> Option<(i64, Option<(u64, i64)>)> {
     let response = store.call(node, TOPIC, Bytes::new(), CALL_TIMEOUT).await.ok()?;
     let base = |milliseconds| Timestamp::from_millisecond(milliseconds).ok().map(base_of);
-    let (own, rest) = postcard::take_from_bytes(&response).ok()?;
-    let senior = postcard::from_bytes::<(i64, u64)>(rest).ok();
-    let senior = senior.filter(|(_, uptime)| Duration::from_millis(*uptime) > START.elapsed());
-    Some((base(own)?, senior.and_then(|(cluster, uptime)| Some((uptime, base(cluster)?)))))
+    let (own, cluster, uptime): Response = postcard::from_bytes(&response).ok()?;
+
+    let is_senior = Duration::from_millis(uptime) > START.elapsed();
+    let senior = base(cluster).filter(|_| is_senior).map(|cluster| (uptime, cluster));
+    Some((base(own)?, senior))
 }
 
 /// The previous time breaks a tie, so that of two clocks the one that did not jump wins.

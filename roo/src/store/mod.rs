@@ -69,8 +69,9 @@ pub(crate) async fn start(
         dead_after: config.dead_after,
         voters_max: config.voters_max,
         is_negligible: |key| !keys::is_user_data(key),
+        feature_level: level,
     };
-    let store = thread::start(config, level).await?;
+    let store = thread::start(config).await?;
     store.set_route_prefix(keys::ROUTE_PREFIX);
     Ok(store)
 }

@@ -14,17 +14,15 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The status may change with every write, so it is read at most this often.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs `job` whenever this node holds the lock `name`, once the cluster is at feature level `level`. The job is dropped when the lock
+/// Runs `job` whenever this node holds the lock `name`. The job is dropped when the lock
 /// is lost. It must return after `stop`, and the lock is then released.
 pub(crate) async fn with_lock<F: Future>(
     store: Store,
     name: String,
-    level: u8,
     ttl: Duration,
     stop: CancellationToken,
     job: impl Fn(Locks, Lock) -> F,
 ) {
-    stop.run_until_cancelled(store.feature_level_reached(level)).await;
     let locks = Locks::new(store);
     while let Some(taken) = stop.run_until_cancelled(locks.take(&name, ttl)).await {
         if let Ok(Some(lock)) = taken {
@@ -84,7 +82,7 @@ mod tests {
         let secret = roo_kv::Secret::from_text("a secret that tests share").expect("long enough");
         let (store, stop) = (testing::start(dir.path(), secret).await, CancellationToken::new());
         let (started, mut starts) = tokio::sync::mpsc::unbounded_channel();
-        let worker = with_lock(store.clone(), "x".to_owned(), 1, Duration::from_secs(5), stop.clone(), |_, lock| {
+        let worker = with_lock(store.clone(), "x".to_owned(), Duration::from_secs(5), stop.clone(), |_, lock| {
             started.send(lock.fence).expect("the test listens");
             stop.cancelled()
         });

@@ -25,6 +25,7 @@ pub(crate) async fn start_with(dir: &Path, secret: Secret, peers: Peers) -> Stor
         dead_after: Duration::ZERO,
         voters_max: VotersMax::default(),
         is_negligible: |_| false,
+        feature_level: roo_kv::FEATURE_LEVEL,
     };
     let store = Store::start(config).await.expect("a store");
     store.status_changes().wait_for(Status::is_ready).await.expect("it runs");

@@ -29,8 +29,7 @@ pub(crate) fn put(store: &Store, bytes_max: usize, key: &str) -> Result<(), Refu
 }
 
 pub(crate) fn level(store: &Store, level: u8) -> Result<(), Refusal> {
-    let outcome = if level > 1 { store.require_feature_level(level) } else { Ok(()) };
-    outcome.map_err(|error| Refusal::Level(error.to_string()))
+    store.require_feature_level(level).map_err(|error| Refusal::Level(error.to_string()))
 }
 
 pub(crate) fn quota(store: &Store, max: usize) -> Result<(), Refusal> {

@@ -229,21 +229,17 @@ async fn a_restore_brings_the_lock_and_never_removes_it() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_older_member_blocks_the_lock_and_the_flag_waits_for_it() -> Result<()> {
+async fn the_flag_of_one_node_locks_a_member_that_is_pinned_at_an_old_level() -> Result<()> {
     let context = Context::new();
     let starts = Cluster::plan(&context, 2, &[])?;
     let flagged = starts[0].clone().args(["--api-locked"]).spawn().await?;
     ensure!(is_locked(&flagged).await?, "unlocked before the cluster has formed");
-    let mut older = start(&starts[1].clone().args(["--feature-level", "2"])).await?;
-    let refusal = text(&roo(Some(&older), &["api", "lock"]).await?);
-    ensure!(refusal.contains("needs feature level 3"), "{refusal}");
-    ensure!(is_locked(&flagged).await? && !is_locked(&older).await?);
 
-    older.stop().await?;
-    let upgraded = start(&starts[1]).await?;
-    gets(&as_caller(&upgraded, None), KEYS, 401).await?;
+    let pinned = start(&starts[1].clone().args(["--feature-level", "2"])).await?;
+    gets(&as_caller(&pinned, None), KEYS, 401).await?;
+
     ok(&flagged, &["api", "unlock"]).await?;
-    for node in [&flagged, &upgraded] {
+    for node in [&flagged, &pinned] {
         gets(&as_caller(node, None), KEYS, 200).await?;
     }
     Ok(())

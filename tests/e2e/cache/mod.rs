@@ -155,19 +155,3 @@ async fn the_log_the_tail_and_the_metrics_show_a_failure_behind_a_stale_page() -
     ensure!(usage["routes"] == json!([{"route": "shop.test:http", "hits": 2, "requests": 4}]), "{usage}");
     Ok(())
 }
-
-#[tokio::test]
-async fn a_cluster_at_level_6_refuses_ignored_parameters_and_exceptions() -> Result<()> {
-    let context = Context::new();
-    let node = Start::new(&context, "node").args(["--feature-level", "6"]).spawn().await?;
-    node.ready().await?;
-    for cache in [json!({"ignore_query": ["fbclid"]}), json!({"ignore_cookies": ["*", "!id"]})] {
-        let route = json!({"to": "http://127.0.0.1:9", "cache": cache});
-        for (path, document) in [("policies/shop", json!({"cache": cache})), ("kv/com.roo.host:shop.test:http", route)]
-        {
-            let answer = node.api.call(Method::PUT, &format!("/roo/v1/{path}"), document.to_string()).await?;
-            ensure!(answer.status == 409 && answer.text().contains("feature level 7"), "{document}: {}", answer.text());
-        }
-    }
-    Ok(())
-}

@@ -64,22 +64,27 @@ async fn the_worst_label_sets_are_refused_by_a_node_with_capped_memory() -> Resu
 }
 
 #[tokio::test]
-async fn at_feature_level_2_a_protected_rule_with_a_newer_field_is_closed() -> Result<()> {
+async fn at_feature_level_8_a_protected_rule_with_a_newer_field_is_closed() -> Result<()> {
     isolated(async {
         let context = Context::new();
         backends([1, 2]).await?;
-        let labels = [("roo.path", "/admin"), ("roo.auth.basic", ALICE), ("roo.rewrite-location", "true")];
+        let labels = [
+            ("roo.path", "/admin"),
+            ("roo.auth.basic", ALICE),
+            ("roo.health.path", "/"),
+            ("roo.health.skip-standby", "true"),
+        ];
         let state = State {
             services: vec![service("web", "shop.test", 1), labelled(service("admin", "shop.test", 1), &labels)],
             tasks: vec![task("web", 1), task("admin", 2)],
             ..State::default()
         };
         let daemon = Daemon::start(&context, "manager", state)?;
-        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "2"]).spawn().await?;
+        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "8"]).spawn().await?;
         answers(&node, "shop.test", &[("/", false, "1"), ("/admin", true, "503")]).await?;
         until("the refusal is reported", async || {
             let conflicts = node.api.status().await?["swarm"]["conflicts"].to_string();
-            ensure!(conflicts.contains("needs feature level 3"), "{conflicts}");
+            ensure!(conflicts.contains("needs feature level 9"), "{conflicts}");
             Ok(())
         })
         .await

@@ -140,37 +140,6 @@ async fn services_and_containers_share_a_host_and_fail_closed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn below_the_feature_level_a_protected_path_is_refused_and_not_served() -> Result<()> {
-    isolated(async {
-        let context = Context::new();
-        backends([1, 11]).await?;
-        let state = |labels: &[(&str, &str)]| State {
-            services: vec![labelled(service("web", "shop.test", 1), labels)],
-            tasks: vec![task("web", 1)],
-            containers: vec![labelled(container("blog", "blog.test", 11), labels)],
-            ..State::default()
-        };
-        let daemon = Daemon::start(&context, "manager", state(&[]))?;
-        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "1"]).spawn().await?;
-        answers(&node, "shop.test", &[("/", false, "1")]).await?;
-        answers(&node, "blog.test", &[("/", false, "11")]).await?;
-        daemon.change(|now| *now = state(&[("roo.path", "/admin"), ("roo.auth.basic", ALICE)]));
-        until("both writers refuse", async || {
-            let conflicts = node.api.status().await?["swarm"]["conflicts"].to_string();
-            ensure!(conflicts.matches("needs feature level 2").count() == 2, "{conflicts}");
-            for host in ["shop.test", "blog.test"] {
-                let stored = node.api.value(&format!("com.roo.host:{host}:http")).await?.unwrap_or_default();
-                ensure!(stored.contains("closed.invalid"), "{stored}");
-                ensure!(node.api.value(&format!("com.roo.host:{host}:http/admin/")).await?.is_none());
-            }
-            Ok(())
-        })
-        .await
-    })
-    .await
-}
-
-#[tokio::test]
 async fn roos_labels_inherit_from_level_9_on_and_traefiks_never() -> Result<()> {
     isolated(async {
         let context = Context::new();

@@ -214,41 +214,36 @@ async fn a_stopped_container_keeps_its_route_and_is_started_by_a_request() -> Re
 }
 
 #[tokio::test]
-async fn a_read_only_socket_is_reported_once_and_an_old_cluster_is_not_scaled() -> Result<()> {
+async fn a_read_only_socket_is_reported_once() -> Result<()> {
     isolated(async {
         let context = Context::new();
         backends([1]).await?;
         let labels = [("roo.scale", "0..1"), ("roo.scale.idle", "1s"), ("roo.scale.timeout", "1s")];
-        let state = |is_read_only| State {
+        let state = State {
             services: vec![scaled("web", 1, &labels), scaled("blog", 0, &labels)],
             tasks: vec![task("web", 1)],
-            is_read_only,
+            is_read_only: true,
             ..State::default()
         };
-        let (guarded, open) = (Daemon::start(&context, "a", state(true))?, Daemon::start(&context, "b", state(false))?);
+        let guarded = Daemon::start(&context, "a", state)?;
         let node = Start::new(&context, "node").args(guarded.args()).spawn().await?;
-        let old = Start::new(&context, "old").args(open.args()).args(["--feature-level", "1"]).spawn().await?;
         is_in_state(&node, "blog", "sleeping").await?;
-        is_in_state(&old, "blog", "failed").await?;
-        for (node, reason) in [(&node, "socket is read-only"), (&old, "feature level 2")] {
-            until("the 503 has the reason", async || {
-                let answer = send(node.http, request(Method::GET, "blog.test", "/", "")).await?;
-                ensure!(answer.status == 503 && answer.text().contains(reason), "{answer:?}");
-                Ok(())
-            })
-            .await?;
-        }
+        until("the 503 has the reason", async || {
+            let answer = send(node.http, request(Method::GET, "blog.test", "/", "")).await?;
+            ensure!(answer.status == 503 && answer.text().contains("socket is read-only"), "{answer:?}");
+            Ok(())
+        })
+        .await?;
         until("the stop is refused", async || {
             ensure!(calls(&guarded, "web").contains(&0));
             Ok(())
         })
         .await?;
         served_by(&node, "web.test", 1).await?;
-        // Time for the log, and for a call of the old cluster.
+        // Time for the log.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let log = node.process.output();
         ensure!(log.matches("socket is read-only").count() == 1, "{log}");
-        ensure!(open.posts().is_empty(), "{:?}", open.posts());
         Ok(())
     })
     .await

@@ -61,11 +61,17 @@ impl Host {
         until("its ports are free", async || Ok(std::net::TcpListener::bind(self.node.raft).map(drop)?)).await
     }
 
-    pub(super) async fn restart(&mut self, program: &Path) -> Result<()> {
-        self.kill().await?;
+    /// Starts `program` on a host that was killed, without waiting for it to be ready.
+    pub(super) async fn spawn(&mut self, program: &Path) -> Result<()> {
         self.install(program)?;
         self.node = self.start.spawn().await?;
         self.group = self.node.process.id();
+        Ok(())
+    }
+
+    pub(super) async fn restart(&mut self, program: &Path) -> Result<()> {
+        self.kill().await?;
+        self.spawn(program).await?;
         self.node.ready().await
     }
 

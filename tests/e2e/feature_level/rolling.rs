@@ -1,4 +1,4 @@
-//! A rolling upgrade from the binary of a release at feature level 2 or later, while clients write.
+//! A rolling upgrade from the binary of the previous release, while clients write.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,14 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use http::Method;
 use roo_kv::FEATURE_LEVEL;
-use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::host::Host;
-use super::{has_level, protect};
-use crate::support::api::{Answer, Api};
+use super::{has_level, protect, write_new_field};
+use crate::support::api::Api;
 use crate::support::cli::{ok, roo, text};
 use crate::support::cluster::free_addresses;
 use crate::support::context::{Context, roo_bin};
@@ -44,39 +42,16 @@ async fn writes_go_on(count: &AtomicUsize) -> Result<()> {
     .await
 }
 
-/// Tries to write a route with a field of feature level 8, which no release before 0.11.0 understands.
-async fn write_new_field(host: &Host) -> Result<Answer> {
-    let route = json!({ "to": "http://127.0.0.1:9", "max_in_flight_per_client": 10 });
-    host.node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:limited.test:http", route.to_string()).await
-}
-
-/// The first releases whose calls for the status and for doctor are the current ones.
-const STATUS_CALLS_SINCE: [u32; 3] = [0, 8, 0];
-const DOCTOR_CALLS_SINCE: [u32; 3] = [0, 10, 0];
-
-async fn release_of(host: &Host) -> Result<[u32; 3]> {
-    let status = host.node.api.status().await?;
-    let version = status["version"].as_str().context("the status has no version")?;
-    let numbers: Vec<u32> = version.split('.').map(str::parse).collect::<Result<_, _>>()?;
-    numbers.try_into().ok().with_context(|| format!("invalid version {version}"))
-}
-
-/// Runs `roo status` and `roo doctor` on `host`, which must understand the other nodes as far as `old_release` allows.
-async fn understands_the_others(host: &Host, old_release: [u32; 3]) -> Result<()> {
+/// Runs `roo status` and `roo doctor` on `host`, which must get a response from every other node.
+async fn understands_the_others(host: &Host) -> Result<()> {
     let status = text(&roo(Some(&host.node), &["status"]).await?);
     let doctor = text(&roo(Some(&host.node), &["doctor", "--skip", "dns"]).await?);
-    ensure!(status.contains("ready"), "{status}");
+    ensure!(status.contains("ready") && doctor.contains("descriptors"), "{status}{doctor}");
 
-    if old_release < STATUS_CALLS_SINCE {
-        let is_new = release_of(host).await? != old_release;
-        ensure!(!is_new || doctor.contains("older release"), "{doctor}");
-        return Ok(());
-    }
     for complaint in ["older release", "does not respond", "invalid message", "invalid request"] {
         ensure!(!status.contains(complaint), "{status}");
     }
-    ensure!(doctor.contains("descriptors") && !doctor.contains("older release"), "{doctor}");
-    ensure!(old_release < DOCTOR_CALLS_SINCE || !doctor.contains("was not checked"), "{doctor}");
+    ensure!(!doctor.contains("older release") && !doctor.contains("was not checked"), "{doctor}");
     Ok(())
 }
 
@@ -101,7 +76,7 @@ async fn restart_from_a_snapshot(hosts: &mut [Host], index: usize, program: &Pat
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of commit 4b42354 or a later release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+#[ignore = "needs the binary of the previous release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     let old = std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?;
     let (context, upstream, new) = (Context::new(), Upstream::saying("content").await?, roo_bin());
@@ -124,7 +99,6 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     ensure!(protect(&hosts[0].node, &upstream.url()).await?.status.is_success());
 
     let old_level: u8 = serde_json::from_value(hosts[0].node.api.status().await?["feature_level"].take())?;
-    let old_release = release_of(&hosts[0]).await?;
     // A release may have the current level. It then knows all fields, and can still open the data afterwards.
     let raises_level = old_level < FEATURE_LEVEL;
 
@@ -152,12 +126,11 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
         has_level(&hosts[index].node, old_level).await?;
     }
     for host in &hosts {
-        until("status and doctor cover both releases", async || understands_the_others(host, old_release).await)
-            .await?;
+        until("status and doctor cover both releases", async || understands_the_others(host).await).await?;
     }
     if raises_level {
         until("a new field is refused while an old node is a member", async || {
-            let answer = write_new_field(&hosts[0]).await?;
+            let answer = write_new_field(&hosts[0].node).await?;
             assert!(!answer.status.is_success(), "the field was accepted");
             ensure!(answer.status == 409 && answer.text().contains("feature-level"), "{}", answer.text());
             Ok(())
@@ -169,7 +142,7 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     hosts[2].upgrade_in_place(&new).await?;
     has_level(&hosts[0].node, FEATURE_LEVEL).await?;
     until("the new field is accepted", async || {
-        let answer = write_new_field(&hosts[0]).await?;
+        let answer = write_new_field(&hosts[0].node).await?;
         ensure!(answer.status.is_success(), "{}", answer.text());
         Ok(())
     })

@@ -74,23 +74,3 @@ async fn rules_are_written_scoped_listed_and_explained() -> Result<()> {
     expect(&node, "a.test/api/x", None, 401).await?;
     Ok(())
 }
-
-#[tokio::test]
-async fn a_cluster_at_level_1_refuses_new_features_and_gets_no_new_keys() -> Result<()> {
-    let context = Context::new();
-    let node = start(&Start::new(&context, "node").args(["--feature-level", "1"])).await?;
-    roo(&node, "route add a.test:http localhost:9", 0).await?;
-    for line in [
-        "route add a.test:http/api localhost:9",
-        "route add a.test:http localhost:9 --compress",
-        "policy add staff --compress",
-        "route pause a.test",
-        "route rollback a.test:http",
-    ] {
-        contains(&roo(&node, line, 1).await?, &["feature level 2", &node.raft.to_string()])?;
-    }
-    ensure!(read(&node.api, "history").await? == json!([]));
-    let keys = roo(&node, "kv ls com.roo.h", 0).await?;
-    ensure!(keys.contains("a.test:http") && !keys.contains("history") && !keys.contains("author"), "{keys}");
-    Ok(())
-}

@@ -202,16 +202,3 @@ async fn tokens_limits_and_bad_input() -> Result<()> {
     ensure!(get(&node, "/a.bin").await?.status == 200);
     Ok(())
 }
-
-#[tokio::test]
-async fn sites_need_feature_level_3() -> Result<()> {
-    let context = Context::new();
-    let node = start(Start::new(&context, "node").args(["--feature-level", "2"])).await?;
-    let files = directory(&context, "www", &[("index.html", b"page")])?;
-    for line in
-        [&format!("site publish docs {files}"), "route add docs.test:http site:docs", "route add a.test --respond ok"]
-    {
-        roo(&node, line, 1, &["feature level"]).await?;
-    }
-    Ok(())
-}

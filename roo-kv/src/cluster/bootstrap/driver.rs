@@ -20,10 +20,11 @@ use crate::node::foreign::Meeting;
 use crate::node::join_policy::Clearance;
 use crate::node::{Ending, Node};
 use crate::peer::identity::Standing;
-use crate::peer::{Answer, Ask, HelloAnswer, LinkError, StandingForm};
+use crate::peer::{Answer, Ask, HelloAnswer, LinkError, Refusal, StandingForm};
 use crate::runtime::blocking;
 use crate::state::has_key;
 use crate::types::id::NodeId;
+use crate::types::level::OLDEST_LEVEL;
 use crate::types::membership::Peers;
 use crate::types::wait::Wait;
 
@@ -179,7 +180,7 @@ impl Former {
             return;
         }
         let wait = match error {
-            LinkError::Refused(refusal) if refusal.is_no_leader() => self.diagnostics.peer_lost_quorum(via).await,
+            LinkError::Refused(Refusal::NoLeader) => self.diagnostics.peer_lost_quorum(via).await,
             error => Wait::with_command(
                 format!("the cluster of the node at {via} to add this node: {error}"),
                 "run",
@@ -283,6 +284,11 @@ impl Former {
         if node != answer.hello.node {
             return;
         }
+        // A node of a release that cannot be a peer must not count as reachable.
+        if self.node.levels.require_and_log(node, address, OLDEST_LEVEL).is_err() {
+            return self.node.book.learn_address(node, address);
+        }
+
         self.node.handshake.meet(&answer.hello, address);
         if node != self.node.id() {
             self.node.own_address.seen_by_peer(answer.you_are_at);

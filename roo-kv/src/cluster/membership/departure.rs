@@ -90,7 +90,7 @@ impl Departure {
         loop {
             match self.remove(self.raft.id()).await {
                 // The unreachable voter may be restarting, and may be the only one that is meant to stay.
-                Err(Error::Membership(ChangeError::QuorumAtRisk { .. } | ChangeError::NoHeir))
+                Err(Error::Membership(ChangeError::QuorumAtRisk { .. } | ChangeError::NoSuccessor))
                     if Instant::now() < grace_end =>
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;

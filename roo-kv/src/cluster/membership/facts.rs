@@ -95,7 +95,7 @@ impl Facts {
     }
 
     /// The voter that would take the leadership over with the least delay.
-    pub(super) fn heir(&self) -> Option<NodeId> {
+    pub(super) fn successor(&self) -> Option<NodeId> {
         let able = self.members.iter().filter(|(id, m)| **id != self.own && m.voter && m.takes_part());
         able.filter_map(|(id, m)| Some((m.behind?, *id))).min().map(|(_, id)| id)
     }

@@ -17,10 +17,11 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::MembershipManager;
+use super::execute::FormerVoters;
 use super::facts::Facts;
 use super::plan::Step;
 use crate::node::Node;
-use crate::peer::{Answer, Ask, Availability, LinkError};
+use crate::peer::{Answer, Ask, Availability};
 use crate::raft::Room;
 use crate::types::id::NodeId;
 use crate::types::membership::ChangeAnswer;
@@ -74,11 +75,8 @@ async fn ask_leader(node: &Node, membership: &MembershipManager) -> bool {
         return matches!(membership.move_vote_of(leader).await, ChangeAnswer::Done);
     }
 
-    match node.links.ask(leader, address.as_deref(), Ask::HandOverVote, TIMEOUT).await {
-        // Releases up to 0.9.0 refuse the request.
-        Ok(Answer::Changed(ChangeAnswer::Done)) | Err(LinkError::Refused(_)) => true,
-        _ => false,
-    }
+    let answer = node.links.ask(leader, address.as_deref(), Ask::HandOverVote, TIMEOUT).await;
+    matches!(answer, Ok(Answer::Changed(ChangeAnswer::Done)))
 }
 
 impl MembershipManager {
@@ -101,16 +99,16 @@ impl MembershipManager {
         // The leader asks its successor. If all other voters are stopping too, their votes move first.
         if stopping == facts.own {
             if let Some(successor) = voters.into_iter().find(is_available) {
-                self.take(&facts, &Step::HandOver { to: successor }).await;
+                self.execute(&facts, &Step::HandOver { to: successor }).await;
             }
             return ChangeAnswer::NotNow;
         }
 
-        let step = Step::Replace { gone: stopping, by: learner, keep: true };
+        let step = Step::Replace { gone: stopping, by: learner, former: FormerVoters::BecomeLearners };
         let old_quorum = self.confirm_quorum(&facts, voters);
         let new_quorum = self.confirm_quorum(&facts, step.voters_after(&facts));
         match join(old_quorum, new_quorum).await {
-            (Ok(()), Ok(())) if self.take(&facts, &step).await => ChangeAnswer::Done,
+            (Ok(()), Ok(())) if self.execute(&facts, &step).await => ChangeAnswer::Done,
             _ => ChangeAnswer::NotNow,
         }
     }

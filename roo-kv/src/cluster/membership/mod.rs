@@ -1,8 +1,8 @@
 //! Who belongs to the cluster and who votes: what the leader changes by itself, and what people ask for.
 //!
 //! - Decisions are pure: [`next_step`](policy::next_step) for what the leader does by itself, [`plan`] for what
-//!   somebody asked for, both from the same [`Facts`](facts::Facts). The driver carries out one at a time, and none
-//!   while another is on its way.
+//!   somebody asked for, both from the same [`Facts`](facts::Facts). [`reconcile`] and [`request`] act on these decisions
+//!   through [`execute`], one change at a time.
 //! - Every change of the voters is a joint consensus (Ongaro, *Consensus*, 4.3): a majority of the voters before and
 //!   of those after must store it. A step is only taken if a majority of the voters after it answers now, so that it
 //!   can't end in a membership that is unable to commit. One that answers but stores nothing ([`Stalls`](crate::peer::Stalls)) does not count.
@@ -11,15 +11,19 @@
 //! - To remove a member that lives is harmless: its data stays on its disk, it learns that it is none, and joins again.
 
 mod departure;
-mod driver;
+mod execute;
 mod facts;
 pub(crate) mod handover;
+mod join;
+mod manager;
 mod plan;
 mod policy;
+mod reconcile;
+mod request;
 pub(crate) mod rescue;
 mod self_check;
 
 pub(crate) use departure::Departure;
 pub use departure::Scheduler;
-pub(crate) use driver::MembershipManager;
+pub(crate) use manager::MembershipManager;
 pub(crate) use self_check::{Belonging, Words};

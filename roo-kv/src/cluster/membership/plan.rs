@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::execute::FormerVoters;
 use super::facts::Facts;
 use super::policy::voter_target;
 use crate::types::id::NodeId;
@@ -12,7 +13,7 @@ use crate::types::membership::{ChangeError, MemberChange, VotersMax};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// `by` votes in the place of `gone`, which stays as a learner or leaves.
-    Replace { gone: NodeId, by: NodeId, keep: bool },
+    Replace { gone: NodeId, by: NodeId, former: FormerVoters },
     /// The node leaves.
     Remove { node: NodeId },
     /// These learners vote.
@@ -48,8 +49,12 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let short = |id: &NodeId| if cfg!(test) { id.0.to_string() } else { id.to_string() };
         match self {
-            Self::Replace { gone, by, keep: true } => write!(f, "replace {} by {}", short(gone), short(by)),
-            Self::Replace { gone, by, keep: false } => write!(f, "remove {} for {}", short(gone), short(by)),
+            Self::Replace { gone, by, former: FormerVoters::BecomeLearners } => {
+                write!(f, "replace {} by {}", short(gone), short(by))
+            }
+            Self::Replace { gone, by, former: FormerVoters::Leave } => {
+                write!(f, "remove {} for {}", short(gone), short(by))
+            }
             Self::Remove { node } => write!(f, "remove {}", short(node)),
             Self::Promote { nodes } => {
                 write!(f, "promote {}", nodes.iter().map(short).collect::<Vec<_>>().join(", "))
@@ -64,7 +69,7 @@ impl fmt::Display for Step {
 
 /// What to do for a change that was asked for; `None`: it is so already.
 ///
-/// A leader that is to leave or lose its vote hands over first; whoever asked then asks its heir.
+/// A leader that is to leave or lose its vote hands over first; whoever asked then asks its successor.
 pub(super) fn plan(change: MemberChange, facts: &Facts, most: VotersMax) -> Result<Option<Step>, ChangeError> {
     match change {
         MemberChange::Remove { node, force } => remove(node, force, facts).map(Some),
@@ -83,7 +88,7 @@ fn remove(node: NodeId, force: bool, facts: &Facts) -> Result<Step, ChangeError>
         return abdication(facts);
     }
     let step = match facts.spares().find(|spare| *spare != node) {
-        Some(by) if member.voter => Step::Replace { gone: node, by, keep: false },
+        Some(by) if member.voter => Step::Replace { gone: node, by, former: FormerVoters::Leave },
         _ => Step::Remove { node },
     };
     quorate(node, step, facts)
@@ -103,8 +108,8 @@ fn demote(node: NodeId, facts: &Facts) -> Result<Step, ChangeError> {
 /// Whoever leads hands over before it leaves or loses its vote.
 fn abdication(facts: &Facts) -> Result<Step, ChangeError> {
     let alone =
-        if facts.voters().len() == 1 { ChangeError::LastVoter { node: facts.own } } else { ChangeError::NoHeir };
-    facts.heir().map(|to| Step::HandOver { to }).ok_or(alone)
+        if facts.voters().len() == 1 { ChangeError::LastVoter { node: facts.own } } else { ChangeError::NoSuccessor };
+    facts.successor().map(|to| Step::HandOver { to }).ok_or(alone)
 }
 
 fn quorate(node: NodeId, step: Step, facts: &Facts) -> Result<Step, ChangeError> {
@@ -131,14 +136,17 @@ fn promote(node: NodeId, facts: &Facts, most: VotersMax) -> Result<Option<Step>,
     }
     let away = facts.members.iter().find(|(_, member)| member.voter && !member.takes_part());
     match away {
-        Some((gone, _)) => quorate(*gone, Step::Replace { gone: *gone, by: node, keep: true }, facts).map(Some),
+        Some((gone, _)) => {
+            quorate(*gone, Step::Replace { gone: *gone, by: node, former: FormerVoters::BecomeLearners }, facts)
+                .map(Some)
+        }
         None => Err(ChangeError::EnoughVoters { voters: voters.len() }),
     }
 }
 
 fn transfer(to: Option<NodeId>, facts: &Facts) -> Result<Option<Step>, ChangeError> {
     let Some(to) = to else {
-        return facts.heir().map(|to| Some(Step::HandOver { to })).ok_or(ChangeError::NoHeir);
+        return facts.successor().map(|to| Some(Step::HandOver { to })).ok_or(ChangeError::NoSuccessor);
     };
     let member = facts.members.get(&to).ok_or(ChangeError::NotAMember { node: to })?;
     if to == facts.own {
@@ -191,7 +199,7 @@ mod tests {
             (9, false, "v v v", "NotAMember"),
             (1, true, "v v v", "transfer leadership to 2"),
             (1, true, "v", "LastVoter"),
-            (1, true, "v v9", "NoHeir"),
+            (1, true, "v v9", "NoSuccessor"),
             (1, true, "v l", "LastVoter"),
         ] {
             assert_eq!(planned(remove(node, force), members), expected, "remove {node} of {members}");
@@ -240,7 +248,7 @@ mod tests {
             (to(None), "v v v", "transfer leadership to 2"),
             (to(None), "v v9 v", "transfer leadership to 3"),
             (to(None), "v v!9 v", "transfer leadership to 3"),
-            (to(None), "v l", "NoHeir"),
+            (to(None), "v l", "NoSuccessor"),
             (to(Some(3)), "v v v", "transfer leadership to 3"),
             (to(Some(1)), "v v v", "-"),
             (to(Some(3)), "v v v9", "Silent"),

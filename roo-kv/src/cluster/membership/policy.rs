@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::execute::FormerVoters;
 use super::facts::{Facts, MemberFacts};
 use super::plan::Step;
 use crate::types::id::NodeId;
@@ -64,7 +65,7 @@ fn replacement(facts: &Facts, grace: Grace) -> Option<Step> {
     let mut after = facts.voters();
     after.remove(&gone);
     after.insert(by);
-    facts.is_quorate(&after).then_some(Step::Replace { gone, by, keep: true })
+    facts.is_quorate(&after).then_some(Step::Replace { gone, by, former: FormerVoters::BecomeLearners })
 }
 
 /// A member that is dead leaves, if enough vote without it, and those can commit.

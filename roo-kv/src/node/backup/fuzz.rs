@@ -3,15 +3,16 @@
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
-use super::{BackupHeader, Plan, RestoreOptions, kind};
+use super::{BackupHeader, Existing, Plan, RestoreOptions, RestorePolicy, kind};
 use crate::disk::record_file::RecordWriter;
 use crate::disk::{Disk, SimulatedDisk};
 use crate::secret::Secret;
 use crate::snapshot::SnapshotFile;
 use crate::state::{self, Applier, Meta, Tree};
 use crate::types::command::{Command, Emptiness, Request, Requests};
+use crate::types::key::Key;
 use crate::types::level::FEATURE_LEVEL;
 use crate::types::log::LogIdForm;
 
@@ -22,6 +23,18 @@ static OPTIONS: LazyLock<RestoreOptions> = LazyLock::new(|| RestoreOptions {
     sealer: Secret::from_text("a secret for fuzzing").unwrap().sealer(),
     without_sealed: true,
 });
+
+struct CopyAll;
+
+impl RestorePolicy for CopyAll {
+    fn is_stale(&self, _: &Key, _: &[u8]) -> bool {
+        false
+    }
+
+    fn existing(&self, _: &Key, _: &[u8], _: bool) -> Existing {
+        Existing::Replace
+    }
+}
 
 /// A backup is refused, or it restores to a state that can be read and changed.
 ///
@@ -41,7 +54,8 @@ fn restore(bytes: &[u8]) {
     let (disk, path) = (SimulatedDisk::new(), Path::new("/backups/file"));
     disk.create_dir(Path::new("/backups")).unwrap();
     disk.create(path).unwrap().write_all_at(bytes, 0).unwrap();
-    let plan = Plan { file: SnapshotFile::open(&disk, path).unwrap(), options: OPTIONS.clone(), policy: None };
+    let plan =
+        Plan { file: SnapshotFile::open(&disk, path).unwrap(), options: OPTIONS.clone(), policy: Arc::new(CopyAll) };
     let Ok(survey) = plan.survey() else { return };
 
     let (id, emptiness) = (1, Emptiness { own: Vec::new(), counted: Vec::new() });

@@ -36,7 +36,7 @@ use crate::types::command::{Command, Emptiness, Reply, RestoreReply};
 use crate::types::error::{Error, RestoreError};
 use crate::types::id::{ClusterId, Revision};
 use crate::types::key::Key;
-use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL, FeatureLevels};
+use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL, FeatureLevels, OLDEST_LEVEL, working_level};
 use crate::types::txn::ReadLevel;
 use crate::view::View;
 pub use policy::{Existing, RestorePolicy};
@@ -141,7 +141,7 @@ impl Backups {
         let (sender, receiver) = mpsc::channel(PIECES);
         let written = header.clone();
         let writing = blocking(move || {
-            let kind = kind(state::feature_level(&state.records));
+            let kind = kind(working_level(state::feature_level(&state.records)));
             let mut writer = RecordWriter::begin(kind, Pieces { sender, piece: Vec::new() }, &written)?;
             for (key, value) in state.records.range(&[]).filter(|(key, _)| state::is_backed_up(key)) {
                 writer.record(key, value)?;
@@ -158,15 +158,15 @@ impl Backups {
         &self,
         pieces: impl Stream<Item = io::Result<Bytes>> + Send,
         options: RestoreOptions,
-        policy: Option<Arc<dyn RestorePolicy>>,
+        policy: Arc<dyn RestorePolicy>,
         levels: impl FnOnce() -> FeatureLevels + Send,
     ) -> Result<RestoreOutcome, RestoreError> {
         self.lifecycle.check_running()?;
-        let file = self.spool(pieces, policy.as_deref()).await?;
+        let file = self.spool(pieces, &*policy).await?;
         let plan = Arc::new(Plan { file, options, policy });
         let surveyed = Arc::clone(&plan);
         let survey = Arc::new(blocking(move || Ok(surveyed.survey())).await??);
-        if survey.level > FIRST_LEVEL {
+        if survey.level > OLDEST_LEVEL {
             self.reader.catch_up(ReadLevel::Linearizable).await?;
             levels().require(survey.level)?;
         }
@@ -196,7 +196,7 @@ impl Backups {
     async fn spool(
         &self,
         pieces: impl Stream<Item = io::Result<Bytes>> + Send,
-        policy: Option<&dyn RestorePolicy>,
+        policy: &dyn RestorePolicy,
     ) -> Result<SnapshotFile, RestoreError> {
         let shelf = Arc::clone(&self.shelf);
         let unfinished = Arc::new(blocking(move || shelf.begin()).await?);
@@ -213,17 +213,15 @@ impl Backups {
 
     /// The records of the present state that the policy keeps.
     async fn kept_parts(&self, plan: &Arc<Plan>, survey: &Arc<Survey>) -> Result<Vec<Vec<u8>>, RestoreError> {
-        let Some(policy) = plan.policy.clone() else { return Ok(Vec::new()) };
         self.reader.catch_up(ReadLevel::Linearizable).await?;
         let (state, plan, survey) = (self.view.state(), Arc::clone(plan), Arc::clone(survey));
-        blocking(move || Ok(policy::kept_parts(&*policy, &state.records, &plan.options.counted, &survey.counted)))
+        blocking(move || Ok(policy::kept_parts(&*plan.policy, &state.records, &plan.options.counted, &survey.counted)))
             .await?
     }
 
     async fn propose_all(&self, id: u64, survey: &Arc<Survey>, plan: &Arc<Plan>) -> Result<Revision, RestoreError> {
-        // The state machine knows prefixes only, so it cannot apply a policy.
-        let counted = if plan.policy.is_some() { Vec::new() } else { plan.options.counted.clone() };
-        let emptiness = Emptiness { own: plan.options.own.clone(), counted };
+        // The state machine knows prefixes only, so `kept_parts` checks the counted keys instead.
+        let emptiness = Emptiness { own: plan.options.own.clone(), counted: Vec::new() };
         self.propose_step(Command::RestoreBegin { id, emptiness: emptiness.clone() }).await?;
         let (sender, receiver) = mpsc::channel(PARTS_AT_ONCE);
         let read = Arc::clone(plan);
@@ -260,8 +258,8 @@ impl Backups {
     }
 }
 
-fn check_size(bytes: usize, policy: Option<&dyn RestorePolicy>) -> Result<(), RestoreError> {
-    let max = policy.map_or(usize::MAX, RestorePolicy::bytes_max);
+fn check_size(bytes: usize, policy: &dyn RestorePolicy) -> Result<(), RestoreError> {
+    let max = policy.bytes_max();
     if bytes > max { Err(Error::TooLarge { what: "the start of the backup", bytes, max }.into()) } else { Ok(()) }
 }
 
@@ -269,7 +267,7 @@ fn check_size(bytes: usize, policy: Option<&dyn RestorePolicy>) -> Result<(), Re
 struct Plan {
     file: SnapshotFile,
     options: RestoreOptions,
-    policy: Option<Arc<dyn RestorePolicy>>,
+    policy: Arc<dyn RestorePolicy>,
 }
 
 impl Plan {
@@ -280,7 +278,7 @@ impl Plan {
         let header = self.blocks(&mut |raw| {
             parts += 1;
             bytes += raw.len();
-            check_size(bytes, self.policy.as_deref())?;
+            check_size(bytes, &*self.policy)?;
             for (key, value) in records_in(&raw) {
                 if !state::is_backed_up(key) {
                     return Err(RestoreError::Damaged {
@@ -344,7 +342,7 @@ impl Plan {
     }
 
     fn is_stale(&self, key: &Key, value: &[u8]) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.is_stale(key, value))
+        self.policy.is_stale(key, value)
     }
 
     fn is_foreign(&self, key: &str, value: &[u8]) -> bool {

@@ -13,7 +13,7 @@ use crate::raft::Position;
 use crate::types::appended;
 use crate::types::id::{ClusterId, NodeId};
 
-/// A list of [`RescueRecord`]s. Releases up to 0.8.0 neither write nor read it.
+/// A list of [`RescueRecord`]s. Data from releases up to 0.8.0 lacks it.
 const RESCUES_FILE: &str = "rescues";
 const RESCUES_VERSION: u8 = 1;
 
@@ -31,7 +31,7 @@ pub(crate) struct RescueRecord {
     pub(crate) position: Option<Position>,
 }
 
-/// A list of rescues in a file or a message. The positions follow the list, where releases up to 0.9.0 ignore them.
+/// A list of rescues in a file or a message. The positions follow the list, and files from releases up to 0.9.0 lack them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RescuesForm {
     records: Vec<RescueRecord>,

@@ -5,7 +5,7 @@
 //! 3. `roo api unlock` unlocks all nodes, and `--api-locked=false` unlocks one node.
 //! 4. Otherwise the API is locked.
 //!
-//! Releases up to 0.11.0 are locked only while the key [`keys::API_LOCK`] exists. So a node that is locked by rule 4 stores
+//! Nodes of 0.11.0 are locked only while the key [`keys::API_LOCK`] exists. So a node that is locked by rule 4 stores
 //! that key with the value [`BY_DEFAULT`], which keeps the API locked on older members and after a rollback.
 
 use std::sync::Arc;
@@ -22,8 +22,6 @@ use tokio::time::Instant;
 use crate::process::essential;
 use crate::store::keys;
 
-/// Earlier releases ignore the key.
-pub(crate) const FEATURE_LEVEL: u8 = keys::level::API_LOCK;
 /// The value of [`keys::API_LOCK`] in a cluster whose administrator has neither locked nor unlocked the API.
 pub(crate) const BY_DEFAULT: &[u8] = b"default";
 /// How long after the start a request without a token may wait for rule 2 to end. Without a leader, that takes 3 s.
@@ -142,7 +140,6 @@ impl ApiLock {
         Ok(())
     }
 
-    /// The cluster must be at [`FEATURE_LEVEL`].
     pub(crate) async fn lock(&self) -> Result<Revision, roo_kv::Error> {
         let success = vec![put(&self.lock_key, b"true"), Op::Delete { key: self.unlock_key.clone() }];
         Ok(self.store.txn(Txn { success, ..Txn::default() }).await?.revision)
@@ -167,21 +164,11 @@ impl ApiLock {
     /// Stores the lock of `--api-locked`, or else the default, as soon as the cluster can.
     async fn store_at_start(self: Arc<Self>) {
         let mut status = self.status.clone();
-        let mut has_warned = false;
         while status.wait_for(Status::is_ready).await.is_ok() {
             let is_pending = self.is_pending.load(Ordering::Acquire);
-            match self.store.require_feature_level(FEATURE_LEVEL) {
-                Ok(()) => {
-                    let stored = if is_pending { self.store_pending().await } else { self.store_default().await };
-                    if stored.is_ok() {
-                        return;
-                    }
-                }
-                Err(error) if !has_warned && !error.lagging.is_empty() => {
-                    has_warned = true;
-                    tracing::warn!(%error, "the API of older nodes cannot be locked until all nodes support the lock");
-                }
-                Err(_) => {}
+            let stored = if is_pending { self.store_pending().await } else { self.store_default().await };
+            if stored.is_ok() {
+                return;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use roo_kv::{FEATURE_LEVEL, Store};
+use roo_kv::{FEATURE_LEVEL, OLDEST_LEVEL, Store};
 
 use crate::config::Config;
 use crate::task;
@@ -15,7 +15,7 @@ const HANDOVER_DELAY: Duration = Duration::from_secs(3);
 
 /// The level that the store announces from its start. A data directory that has a higher one keeps that.
 pub(super) fn at_start(config: &Config, is_upgrade: bool) -> u8 {
-    if is_upgrade { 1 } else { config.feature_level }
+    if is_upgrade { OLDEST_LEVEL } else { config.feature_level }
 }
 
 /// To be called when this process has taken over from the previous one.

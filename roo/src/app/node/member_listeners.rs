@@ -34,7 +34,7 @@ struct Listeners {
 struct Member {
     /// Its advertised address, resolved.
     raft: Vec<SocketAddr>,
-    /// `None` until it has answered, which an earlier release never does.
+    /// `None` until it has answered.
     listeners: Option<Listeners>,
 }
 

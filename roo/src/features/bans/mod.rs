@@ -21,11 +21,8 @@ use super::Feature;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::store::lock::{Lock, Locks};
-use crate::store::{keys, singleton};
+use crate::store::singleton;
 use enforce::BanCache;
-
-/// Earlier releases would ignore the stored bans and lists.
-pub(crate) const FEATURE_LEVEL: u8 = keys::level::BAN_PREFIX;
 
 /// Starts the tasks.
 pub(crate) fn start(context: &mut Context<'_>) -> BanCache {
@@ -45,7 +42,7 @@ where
 {
     const TTL: std::time::Duration = std::time::Duration::from_secs(15);
     let (store, shutdown) = (context.store.clone(), context.shutdown.clone());
-    context.tasks.spawn(singleton::with_lock(store, name, FEATURE_LEVEL, TTL, shutdown.clone(), move |locks, lock| {
+    context.tasks.spawn(singleton::with_lock(store, name, TTL, shutdown.clone(), move |locks, lock| {
         shutdown.clone().run_until_cancelled_owned(job(locks, lock))
     }));
 }

@@ -22,7 +22,6 @@ pub(super) fn start(context: &mut Context<'_>, bans: &BanCache) {
 }
 
 async fn write(store: Store, bans: BanCache) {
-    store.feature_level_reached(super::FEATURE_LEVEL).await;
     loop {
         bans.wait_for_unwritten().await;
         let batch: Vec<_> =

@@ -21,7 +21,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Record {
     pub(super) host: String,
     pub(super) prefix: String,
-    /// A node of an earlier release ignores it, and purges all that starts with `prefix`.
+    /// Purge only the URL that equals `prefix`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) exact: bool,
     pub(super) tag: Option<String>,

@@ -76,8 +76,7 @@ async fn create(store: &Store, vault: &Vault) {
     if store.status_changes().wait_for(roo_kv::Status::is_ready).await.is_err() {
         return;
     }
-    // An older node would not re-encrypt the key in a secret rotation.
-    store.feature_level_reached(keys::level::STICKY).await;
+
     let mut key = [0; 32];
     let sealed = aws_lc_rs::rand::fill(&mut key).ok().and_then(|()| vault.seal(&keys::sticky(), &key).ok());
     let Some(sealed) = sealed else { return tracing::warn!("cannot create the key of sticky sessions") };

@@ -13,7 +13,7 @@ use roo_proxy::{DomainVerdict, HostName, HostPattern};
 use super::CustomerDomains;
 use super::parents::foreign_parent;
 use crate::context::problems::TaskProblem;
-use crate::features::routes::domains::{self, FEATURE_LEVEL, Record};
+use crate::features::routes::domains::{self, Record};
 use crate::model::check::Check;
 use crate::model::domains::Source;
 use crate::store::{keys, write_check};
@@ -38,7 +38,7 @@ impl CustomerDomains {
             }
             return Outcome::Deferred;
         }
-        if state.table.has_own_route(&name) || self.store.require_feature_level(FEATURE_LEVEL).is_err() {
+        if state.table.has_own_route(&name) {
             return Outcome::Deferred;
         }
 

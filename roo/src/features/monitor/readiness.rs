@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roo_kv::CallError;
 use roo_proxy::{HostPattern, RuleKey, Verified};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +16,7 @@ use super::status::decide::decide;
 use super::status::{Statuses, Unready};
 use super::{Monitor, Selection, calls};
 use crate::features::discovery::docker::SOURCE_PREFIX;
-use crate::features::discovery::docker::deployment::{Deployment, Deployments, Stage};
+use crate::features::discovery::docker::deployment::Deployments;
 use crate::features::routes::State;
 use crate::features::routes::pause::Target;
 use crate::model::readiness::Problem;
@@ -25,8 +24,6 @@ use crate::store::keys;
 
 /// The question is a target and the rules that the caller may read. The answer is a [`Report`].
 const TOPIC: &str = "route-readiness/2";
-/// The same for nodes of 0.6.0, with a [`LegacyReport`].
-const LEGACY_TOPIC: &str = "route-readiness/1";
 /// For a look at Docker, a connection and a health check.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -34,14 +31,11 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Default, Serialize, Deserialize)]
 struct Report {
     docker: Deployments,
-    /// The rules that it serves for the target, with their revisions. A node of 0.6.0 finds fewer, so it has `None`.
+    /// The rules that it serves for the target, with their revisions. `None` if it cannot parse the target.
     rules: Option<Vec<(String, u64)>>,
     /// Empty during a deployment.
     checks: BTreeMap<String, Result<Verified, String>>,
 }
-
-/// `is_manager`, a failed and a pending deployment, the rules, why one is closed, and why one is not ready.
-type LegacyReport = (bool, Option<String>, Option<String>, Vec<(String, u64)>, Option<String>, Option<String>);
 
 /// A target that is ready.
 pub(crate) struct Ready {
@@ -55,34 +49,6 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, (target, readable): (String, Selection)| async move {
         monitor.own_readiness(&target, &readable).await
     });
-    calls::serve(monitor, LEGACY_TOPIC, |monitor, (target, readable): (String, Selection)| async move {
-        let Report { docker, rules, checks } = monitor.own_readiness(&target, &readable).await;
-        let worst = docker.by_rule.into_values().max().map(|it| (it.stage >= Stage::Failed, it.problem.to_string()));
-        let [failure, pending] = [true, false].map(|failed| worst.clone().filter(|it| it.0 == failed).map(|it| it.1));
-        // That node compares the lists, and adds other hosts' rules only if the target has none.
-        let (rules, target) = (rules.unwrap_or_default(), target.parse::<Target>().ok());
-        let is_own =
-            |(rule, _): &&(String, u64)| target.iter().zip(rule.parse().ok()).any(|(it, rule)| it.covers(&rule));
-        let rules =
-            Some(Vec::from_iter(rules.iter().filter(is_own).cloned())).filter(|it| !it.is_empty()).unwrap_or(rules);
-        let report: LegacyReport =
-            (docker.is_manager, failure, pending, rules, None, checks.into_values().find_map(Result::err));
-        report
-    });
-}
-
-impl Report {
-    fn of_legacy(target: &str, (is_manager, failure, pending, _, _, unready): LegacyReport) -> Self {
-        let worst = failure.map(|it| (Stage::Failed, it)).or(pending.map(|it| (Stage::Updating, it)));
-        let by_rule = worst.map(|(stage, cause)| {
-            (
-                target.to_owned(),
-                Deployment { stage, service: String::new(), problem: Problem { cause, fix: String::new() } },
-            )
-        });
-        let docker = Deployments { is_manager, by_rule: by_rule.into_iter().collect(), unrouted: None };
-        Self { docker, rules: None, checks: unready.map(|it| (target.to_owned(), Err(it))).into_iter().collect() }
-    }
 }
 
 /// Decides the status of each rule. Returns what is known about the rules, and why some are not ready.
@@ -134,17 +100,8 @@ impl Monitor {
 
     /// Asks all nodes, each of which looks at Docker and connects to an instance now.
     pub(crate) async fn readiness(&self, target: &Target, readable: Selection) -> Result<Ready, Unready> {
-        let store = &self.store;
-        let question = &(target.to_string(), readable);
-        let ask = |node, timeout| async move {
-            match calls::ask::<Report>(store, node, TOPIC, question, timeout).await {
-                Err(CallError::UnknownTopic { .. }) => {
-                    Ok(Report::of_legacy(&question.0, calls::ask(store, node, LEGACY_TOPIC, question, timeout).await?))
-                }
-                answer => answer,
-            }
-        };
-        let answers = calls::ask_each(store, TIMEOUT, ask).await;
+        let question = (target.to_string(), readable);
+        let answers = calls::ask_all::<Report>(&self.store, TOPIC, &question, TIMEOUT).await;
 
         let reports = || answers.answered.iter().map(|(_, report)| report);
         let lists: BTreeSet<_> = reports().filter_map(|report| report.rules.as_ref()).collect();
@@ -234,6 +191,5 @@ mod tests {
     #[test]
     fn messages_match_their_samples() {
         crate::store::topic_samples::check::<(String, Selection), Report>(TOPIC);
-        crate::store::topic_samples::check::<(String, Selection), LegacyReport>(LEGACY_TOPIC);
     }
 }

@@ -10,8 +10,6 @@ use super::{RouteFinding, State};
 use crate::model::domains::Source;
 use crate::store::keys;
 
-/// Earlier releases would not serve the aliases, and would remove their certificates.
-pub(crate) const FEATURE_LEVEL: u8 = keys::level::DOMAIN_PREFIX;
 const MAX_DEFAULT: u32 = 10_000;
 
 /// The stored value. New fields need a default.

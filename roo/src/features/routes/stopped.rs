@@ -68,13 +68,12 @@ impl Stopped {
         self.0.get(key)?.1
     }
 
-    /// Whether `list` must be written under `key`, or deleted if it is empty. Never below its feature level.
-    pub(crate) fn is_outdated(&self, store: &Store, key: &Key, list: &StoppedList, lease: LeaseId) -> bool {
-        let differs = match self.0.get(key) {
+    /// Whether `list` must be written under `key`, or deleted if it is empty.
+    pub(crate) fn is_outdated(&self, key: &Key, list: &StoppedList, lease: LeaseId) -> bool {
+        match self.0.get(key) {
             Some((stored, bound_to)) => stored != list || *bound_to != Some(lease),
             None => *list != StoppedList::default(),
-        };
-        differs && store.feature_level() >= keys::level::STOPPED_PREFIX
+        }
     }
 
     /// The outages in all lists but the one under `own`.

@@ -78,7 +78,7 @@ async fn publish(
     let body =
         api.transit.receive(body, "the manifest of a site, with about 10,000 files,", MANIFEST_BYTES_MAX).await?;
     let Path(name) = path?;
-    let name = writable(&api, &rights, &name)?;
+    let name = writable(&rights, &name)?;
     let Query(query) = query?;
     let manifest: Manifest = json::parse(&body).map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
     api.check_put(keys::SITE_PREFIX)?;
@@ -95,7 +95,7 @@ async fn upload(
 ) -> Result<Json<Done>, ApiError> {
     let chunk = api.transit.receive(body, "a chunk", CHUNK_BYTES).await?;
     let Path((name, hash)) = path?;
-    let name = writable(&api, &rights, &name)?;
+    let name = writable(&rights, &name)?;
     api.check_put(keys::SITE_PREFIX)?;
     api.sites.upload(&name, &hash, chunk).await?;
     Ok(Json(DONE))
@@ -104,7 +104,7 @@ async fn upload(
 /// `POST /roo/v1/sites/{name}/rollback`.
 async fn roll_back(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<SiteVersion>, ApiError> {
     let Path(name) = path?;
-    let name = writable(&api, &rights, &name)?;
+    let name = writable(&rights, &name)?;
     Ok(Json(api.sites.roll_back(&name).await?))
 }
 
@@ -116,7 +116,7 @@ async fn remove(
     query: InQuery<RemoveQuery>,
 ) -> Result<Json<Done>, ApiError> {
     let Path(name) = path?;
-    let name = writable(&api, &rights, &name)?;
+    let name = writable(&rights, &name)?;
     let Query(query) = query?;
     if !query.force {
         check_unused(&api, &rights, &name)?;
@@ -125,10 +125,9 @@ async fn remove(
     Ok(Json(DONE))
 }
 
-fn writable(api: &SitesApi, rights: &Rights, name: &str) -> Result<SiteName, ApiError> {
+fn writable(rights: &Rights, name: &str) -> Result<SiteName, ApiError> {
     let name = name.parse().map_err(bad_site)?;
     rights.check_write(keys::site(&name).as_str())?;
-    api.require_level(keys::level::SITE_PREFIX)?;
     Ok(name)
 }
 

@@ -139,11 +139,6 @@ pub(crate) fn last_apply() -> Key {
     known(format!("{APPLY_PREFIX}last"))
 }
 
-/// The key whose revision is the last one that changed both routes and named policies.
-pub(crate) fn joint_write() -> Key {
-    known(format!("{APPLY_PREFIX}joint"))
-}
-
 /// The key of the record of the files of `--apply`.
 pub(crate) fn applied_file() -> Key {
     known(APPLIED_FILE.to_owned())

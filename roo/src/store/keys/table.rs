@@ -45,7 +45,7 @@ macro_rules! table {
     ($($(#[$doc:meta])+ $name:ident = $prefix:literal, $value:ident, $writer:ident, $restore:ident, $level:literal;)*) => {
         $($(#[$doc])+ pub(crate) const $name: &str = $prefix;)*
 
-        /// The feature level that the cluster needs before a key is written.
+        /// The feature level that the cluster needs before a key is written. Every cluster has level 8.
         pub(crate) mod level {
             $(pub(crate) const $name: u8 = $level;)*
         }
@@ -62,115 +62,121 @@ macro_rules! table {
 
 table! {
     /// `<host>[:<port>]:<scheme>[<path>][;<name>]`: a destination URL or a route document. The Docker watchers write it too.
-    ROUTE_PREFIX = "com.roo.host:", SealedSecrets, User, Checked, 1;
+    ROUTE_PREFIX = "com.roo.host:", SealedSecrets, User, Checked, 8;
     /// Who last changed a route through the API.
-    ROUTE_AUTHOR = "com.roo.host-author", Plain, Roo, Skipped, 2;
+    ROUTE_AUTHOR = "com.roo.host-author", Plain, Roo, Skipped, 8;
     /// `<name>`: a named policy.
-    POLICY_PREFIX = "com.roo.policy:", Sealed, User, Checked, 2;
+    POLICY_PREFIX = "com.roo.policy:", Sealed, User, Checked, 8;
     /// `<name>`: the `hosts` and `except` of a named policy, for a node that cannot decrypt it and must close those routes.
-    POLICY_HOSTS_PREFIX = "com.roo.policy-hosts:", Plain, User, Copied, 6;
+    POLICY_HOSTS_PREFIX = "com.roo.policy-hosts:", Plain, User, Copied, 8;
     /// `<name>`: the set of `roo apply` that owns a named policy.
-    POLICY_SET_PREFIX = "com.roo.policy-set:", Plain, Roo, Copied, 2;
+    POLICY_SET_PREFIX = "com.roo.policy-set:", Plain, Roo, Copied, 8;
     /// Empty keys whose revisions coordinate applies.
-    APPLY_PREFIX = "com.roo.apply.", Plain, Roo, Skipped, 1;
+    APPLY_PREFIX = "com.roo.apply.", Plain, Roo, Skipped, 8;
     /// Which file of `--apply` is the current one.
-    APPLIED_FILE = "com.roo.apply.file", Sealed, Roo, Skipped, 1;
+    APPLIED_FILE = "com.roo.apply.file", Sealed, Roo, Skipped, 8;
     /// `<host or rule>`: a pause.
-    PAUSE_PREFIX = "com.roo.pause:", Plain, User, Copied, 2;
+    PAUSE_PREFIX = "com.roo.pause:", Plain, User, Copied, 8;
     /// `<name>`: a customer domain, from `roo domain` or from the node that asked for approval.
-    DOMAIN_PREFIX = "com.roo.domain:", Plain, User, Checked, 3;
+    DOMAIN_PREFIX = "com.roo.domain:", Plain, User, Checked, 8;
     /// `manual:<network>`: a ban from `roo ban`.
-    BAN_PREFIX = "com.roo.ban:", Plain, User, Copied, 3;
+    BAN_PREFIX = "com.roo.ban:", Plain, User, Copied, 8;
     /// `<network>`: a ban from the node that saw the offence.
-    AUTOMATIC_BAN_PREFIX = "com.roo.ban:automatic:", Plain, Roo, Copied, 3;
+    AUTOMATIC_BAN_PREFIX = "com.roo.ban:automatic:", Plain, Roo, Copied, 8;
     /// `<number>`: a chunk of CrowdSec's decisions, from the holder of the lock `crowdsec`.
-    CROWDSEC_PREFIX = "com.roo.ban:crowdsec:", Plain, Roo, Copied, 3;
+    CROWDSEC_PREFIX = "com.roo.ban:crowdsec:", Plain, Roo, Copied, 8;
     /// `<hash of the URL>`: the networks that it listed last, from the holder of its lock.
-    ADDRESS_LIST_PREFIX = "com.roo.address-list:", Plain, Roo, Copied, 3;
+    ADDRESS_LIST_PREFIX = "com.roo.address-list:", Plain, Roo, Copied, 8;
     /// The latest purge of the response cache.
-    CACHE_PURGE = "com.roo.purge", Plain, Roo, Skipped, 6;
+    CACHE_PURGE = "com.roo.purge", Plain, Roo, Skipped, 8;
     /// `<rule>`: the latest versions of a route, from the leader.
-    HISTORY_PREFIX = "com.roo.history:", Sealed, Roo, Copied, 2;
+    HISTORY_PREFIX = "com.roo.history:", Sealed, Roo, Copied, 8;
     /// The revision up to which the history is recorded.
-    HISTORY_CURSOR = "com.roo.history-cursor", Plain, Roo, Skipped, 2;
+    HISTORY_CURSOR = "com.roo.history-cursor", Plain, Roo, Skipped, 8;
     /// `<name>:versions`: the current and the previous version. `<name>:chunk:<hash>`: a part of a file or a manifest.
-    SITE_PREFIX = "com.roo.site:", Plain, User, Checked, 3;
+    SITE_PREFIX = "com.roo.site:", Plain, User, Checked, 8;
     /// Empty; its revision orders the changes of sites.
-    SITE_CHANGE = "com.roo.site-change", Plain, Roo, Copied, 3;
+    SITE_CHANGE = "com.roo.site-change", Plain, Roo, Copied, 8;
     /// `<service>:<instance>`: an instance, from the registrar. Callers can read the value.
-    INSTANCE_PREFIX = "com.roo.service:", Plain, User, Copied, 1;
+    INSTANCE_PREFIX = "com.roo.service:", Plain, User, Copied, 8;
     /// `<name>`: a host and its labels, bound to a lease.
-    HOST_PREFIX = "com.roo.registry.host:", Plain, Roo, Skipped, 1;
+    HOST_PREFIX = "com.roo.registry.host:", Plain, Roo, Skipped, 8;
     /// `<image>`: the ports that it exposes, from a node that has the image.
-    IMAGE_PREFIX = "com.roo.image:", Plain, Roo, Copied, 1;
+    IMAGE_PREFIX = "com.roo.image:", Plain, Roo, Copied, 8;
     /// `report`: label problems and service outages, from the holder of the lock `swarm`.
-    SWARM_PREFIX = "com.roo.swarm.", Plain, Roo, Skipped, 1;
+    SWARM_PREFIX = "com.roo.swarm.", Plain, Roo, Skipped, 8;
     /// `--labels-from` and the settings for Traefik, from the node that has started with them last.
     LABEL_SETTINGS = "com.roo.label-settings", Plain, Roo, Copied, 9;
     /// `swarm` or `<node>`: the routes of stopped services or containers, from the writer of these routes, bound to its lease.
-    STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 6;
+    STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 8;
     /// Reported problems and undelivered notifications, from the holder of the lock `notify`.
-    NOTIFY = "com.roo.notify", Plain, Roo, Skipped, 3;
+    NOTIFY = "com.roo.notify", Plain, Roo, Skipped, 8;
     /// `<ID>`: an accepted finding, from `roo doctor accept`.
     ACCEPTED_PREFIX = "com.roo.accepted:", Plain, Admin, Copied, 8;
     /// `<what>`: the holder of a lock, bound to a lease.
-    LOCK_PREFIX = "com.roo.lock:", Plain, Roo, Skipped, 1;
+    LOCK_PREFIX = "com.roo.lock:", Plain, Roo, Skipped, 8;
     /// `<name>`: a certificate and its key, issued or imported.
-    CERTIFICATE_PREFIX = "com.roo.cache:", Sealed, Admin, Checked, 1;
+    CERTIFICATE_PREFIX = "com.roo.cache:", Sealed, Admin, Checked, 8;
     /// `<name>`: a client certificate for upstreams, and its key.
-    CLIENT_CERTIFICATE_PREFIX = "com.roo.client-certificate:", Sealed, Admin, Checked, 1;
+    CLIENT_CERTIFICATE_PREFIX = "com.roo.client-certificate:", Sealed, Admin, Checked, 8;
     /// `<directory>`: the ACME account.
-    ACCOUNT_PREFIX = "com.roo.acme.account:", Sealed, Roo, Copied, 1;
+    ACCOUNT_PREFIX = "com.roo.acme.account:", Sealed, Roo, Copied, 8;
     /// `<directory>`: what is known of the CA.
-    LEDGER_PREFIX = "com.roo.acme.ledger:", Sealed, Roo, Copied, 1;
+    LEDGER_PREFIX = "com.roo.acme.ledger:", Sealed, Roo, Copied, 8;
     /// `<name>`: the order in flight.
-    ORDER_PREFIX = "com.roo.acme.order:", Sealed, Issuer, Copied, 1;
+    ORDER_PREFIX = "com.roo.acme.order:", Sealed, Issuer, Copied, 8;
     /// `<name>`: the last result of each challenge type.
-    SPENT_PREFIX = "com.roo.acme.spent:", Sealed, Issuer, Copied, 1;
+    SPENT_PREFIX = "com.roo.acme.spent:", Sealed, Issuer, Copied, 8;
     /// `<name>`: failures and the next retry.
-    ATTEMPTS_PREFIX = "com.roo.acme.attempts:", Sealed, Issuer, Copied, 1;
+    ATTEMPTS_PREFIX = "com.roo.acme.attempts:", Sealed, Issuer, Copied, 8;
     /// `<name>`: the CA's renewal window.
-    RENEWAL_PREFIX = "com.roo.acme.renewal:", Sealed, Issuer, Copied, 1;
+    RENEWAL_PREFIX = "com.roo.acme.renewal:", Sealed, Issuer, Copied, 8;
     /// `<name>`: since when it is unused.
-    UNUSED_PREFIX = "com.roo.acme.unused:", Sealed, Issuer, Copied, 1;
+    UNUSED_PREFIX = "com.roo.acme.unused:", Sealed, Issuer, Copied, 8;
     /// `<name>`: the problems that its probe found.
-    PROBE_PREFIX = "com.roo.acme.probe:", Sealed, Issuer, Copied, 1;
+    PROBE_PREFIX = "com.roo.acme.probe:", Sealed, Issuer, Copied, 8;
     /// `<name>`: a request of `roo cert renew` or `roo cert revoke`.
-    WISH_PREFIX = "com.roo.acme.wish:", Sealed, Admin, Copied, 1;
+    WISH_PREFIX = "com.roo.acme.wish:", Sealed, Admin, Copied, 8;
     /// `<name>:<server>`: an acme-dns account, which the user's CNAME record points at.
-    DNS_ACCOUNT_PREFIX = "com.roo.acme.dns-account:", Sealed, Admin, Copied, 1;
+    DNS_ACCOUNT_PREFIX = "com.roo.acme.dns-account:", Sealed, Admin, Copied, 8;
     /// `<domain>`: the visited names below wildcards.
-    VISITED_PREFIX = "com.roo.acme.visited:", Plain, Roo, Copied, 1;
+    VISITED_PREFIX = "com.roo.acme.visited:", Plain, Roo, Copied, 8;
     /// `<token>`: an http-01 key authorization.
-    ANSWER_PREFIX = "com.roo.acme.answer:", Plain, Roo, Copied, 1;
+    ANSWER_PREFIX = "com.roo.acme.answer:", Plain, Roo, Copied, 8;
     /// `<name>`: a tls-alpn-01 key authorization.
-    TLS_ANSWER_PREFIX = "com.roo.acme.tls-answer:", Plain, Roo, Copied, 1;
+    TLS_ANSWER_PREFIX = "com.roo.acme.tls-answer:", Plain, Roo, Copied, 8;
     /// The internal CA.
-    INTERNAL_CA = "com.roo.ca", Sealed, Roo, Copied, 1;
+    INTERNAL_CA = "com.roo.ca", Sealed, Roo, Copied, 8;
     /// The keys of session tickets.
-    TICKETS = "com.roo.tickets", Sealed, Roo, Copied, 1;
+    TICKETS = "com.roo.tickets", Sealed, Roo, Copied, 8;
     /// The key of sticky session cookies.
-    STICKY = "com.roo.sticky", Sealed, Roo, Copied, 2;
+    STICKY = "com.roo.sticky", Sealed, Roo, Copied, 8;
     /// `<name>`: the rights of an API token.
-    TOKEN_PREFIX = "com.roo.token:", Sealed, Admin, Copied, 1;
+    TOKEN_PREFIX = "com.roo.token:", Sealed, Admin, Copied, 8;
     /// `true` after `roo api lock`, or `default`. Releases up to 0.11.0 are locked while it exists.
-    API_LOCK = "com.roo.api-lock", Plain, Admin, Checked, 3;
+    API_LOCK = "com.roo.api-lock", Plain, Admin, Checked, 8;
     /// Present after `roo api unlock`, which must also work during an upgrade. Earlier releases ignore it.
-    API_UNLOCK = "com.roo.api-unlock", Plain, Admin, Skipped, 1;
+    API_UNLOCK = "com.roo.api-unlock", Plain, Admin, Skipped, 8;
     /// `<name>`: the dashboard sessions of a token that were logged out.
-    LOGOUT_PREFIX = "com.roo.logout:", Plain, Roo, Copied, 1;
+    LOGOUT_PREFIX = "com.roo.logout:", Plain, Roo, Copied, 8;
     /// `<hash>`: the single sign-on sessions of a user that have ended.
-    REVOCATION_PREFIX = "com.roo.revocation:", Plain, Roo, Copied, 3;
+    REVOCATION_PREFIX = "com.roo.revocation:", Plain, Roo, Copied, 8;
     /// `<end>-<id>`: the refresh token and claims of a single sign-on session. The proxy seals it with a key derived from `STICKY`.
-    RENEWED_SESSION_PREFIX = "com.roo.session:", Plain, Roo, Skipped, 4;
+    RENEWED_SESSION_PREFIX = "com.roo.session:", Plain, Roo, Skipped, 8;
     /// The progress of a secret rotation. It contains the new secret, sealed with the old one under this name.
-    SECRET = "com.roo.secret", Plain, Admin, Copied, 1;
+    SECRET = "com.roo.secret", Plain, Admin, Copied, 8;
     /// `<id>`: the progress of one node.
-    SECRET_NODE_PREFIX = "com.roo.secret.node:", Plain, Admin, Copied, 1;
+    SECRET_NODE_PREFIX = "com.roo.secret.node:", Plain, Admin, Copied, 8;
 }
 
 /// The row of all other keys.
-const OTHER: Row = Row { prefix: "", value: Value::Plain, writer: Writer::User, restore: Restore::Copied, level: 1 };
+const OTHER: Row = Row {
+    prefix: "",
+    value: Value::Plain,
+    writer: Writer::User,
+    restore: Restore::Copied,
+    level: roo_kv::OLDEST_LEVEL,
+};
 
 pub(crate) fn row(key: &str) -> &'static Row {
     if !key.starts_with(super::ROO_PREFIX) {
@@ -193,7 +199,7 @@ mod tests {
         for own in ROWS {
             assert_eq!(ROWS.iter().filter(|row| row.prefix == own.prefix).count(), 1, "{}", own.prefix);
             assert_eq!(row(&format!("{}x", own.prefix)).prefix, own.prefix);
-            assert!((1..=roo_kv::FEATURE_LEVEL).contains(&own.level), "{}", own.prefix);
+            assert!((roo_kv::OLDEST_LEVEL..=roo_kv::FEATURE_LEVEL).contains(&own.level), "{}", own.prefix);
         }
     }
 

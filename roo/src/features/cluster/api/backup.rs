@@ -60,7 +60,7 @@ pub(crate) async fn restore(
         is_internal: api.authority == roo_acme::Authority::Internal,
         store_bytes: api.store_bytes,
     };
-    let outcome = api.store.restore_with(pieces, options, Arc::new(policy)).await.map_err(not_restored)?;
+    let outcome = api.store.restore(pieces, options, Arc::new(policy)).await.map_err(not_restored)?;
     let restored = Restored {
         ok: OK,
         revision: outcome.revision.0,

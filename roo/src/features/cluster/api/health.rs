@@ -42,7 +42,6 @@ fn readiness(
         Phase::Forming { waiting_for } => Err(waiting_for.clone()),
         Phase::NoLeader => Err(format!("no leader is known; requests are served from the last known routes; {advice}")),
         Phase::Failed { reason } => Err(reason.clone()),
-        _ => Err("unknown".to_owned()),
     };
     let in_memory = |is_loaded| if is_loaded { Ok("loaded".to_owned()) } else { Err("not loaded yet".to_owned()) };
     let process = if is_stopping { Err("stopping".to_owned()) } else { Ok("running".to_owned()) };

@@ -87,7 +87,6 @@ fn state_of(api: &ClusterApi, phase: &Phase) -> (&'static str, Option<String>) {
         Phase::Ready => ("ready", None),
         Phase::NoLeader => ("no-leader", wait),
         Phase::Failed { reason } => ("failed", Some(reason.clone())),
-        _ => ("unknown", None),
     }
 }
 

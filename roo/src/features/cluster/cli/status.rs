@@ -85,9 +85,7 @@ fn remote_labels<'a>(status: &Status, attention: &'a Findings) -> Vec<&'a Findin
 
 /// The status as text. No value is shortened: some are messages with a fix.
 fn render(status: &Status, problems: &Problems, attention: &Findings) -> String {
-    // Nodes from before feature levels send none.
-    let level = Some(status.feature_level).filter(|level| *level > 0);
-    let mut lines = overview_lines(status, level);
+    let mut lines = overview_lines(status);
     lines.extend(problem_lines(status, problems, attention));
     lines.extend(error_lines(status, problems, attention, &lines));
     let voters = output::counted(status.voters.len(), "voter");
@@ -99,7 +97,7 @@ fn render(status: &Status, problems: &Problems, attention: &Findings) -> String 
         let _ = writeln!(text, "{:<13} {}", format!("{name}:"), output::printable(&value));
     }
 
-    let is_upgrading = status.nodes.iter().filter_map(|node| node.feature_level).any(|own| Some(own) != level);
+    let is_upgrading = status.nodes.iter().filter_map(|node| node.feature_level).any(|own| own != status.feature_level);
     for node in &status.nodes {
         let level = node.feature_level.filter(|_| is_upgrading).map(|level| format!(", level {level}"));
         let _ = writeln!(text, "  {}{}", member(node), level.unwrap_or_default());
@@ -107,10 +105,10 @@ fn render(status: &Status, problems: &Problems, attention: &Findings) -> String 
     text
 }
 
-fn overview_lines(status: &Status, level: Option<u8>) -> Vec<Line<'_>> {
+fn overview_lines(status: &Status) -> Vec<Line<'_>> {
     let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
     let names = ["node", "version", "state", "waiting for", "cluster", "level", "role", "leader", "term", "revision"];
-    let values = cells![node, version, state, waiting_for, cluster, level, role, leader, term, revision];
+    let values = cells![node, version, state, waiting_for, cluster, status.feature_level, role, leader, term, revision];
     let mut lines: Vec<_> = names.into_iter().zip(values).filter(|(_, text)| !text.is_empty()).collect();
     let counts = cells![status.routes, status.certificates, status.connections];
     lines.extend(["routes", "certificates", "connections"].into_iter().zip(counts));

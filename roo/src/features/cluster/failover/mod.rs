@@ -27,8 +27,6 @@ use crate::model::check::Check;
 use crate::store::singleton;
 
 const CHECK: Check = Check::Failover;
-/// Nodes of earlier feature levels have no `/.roo/health`, and would be withdrawn.
-const LEVEL: u8 = 5;
 /// A longer TTL, in seconds, gets a warning.
 const TTL_MAX: u32 = 120;
 /// Ends the subject of that warning.
@@ -58,7 +56,6 @@ impl Failover {
     }
 
     async fn lead(&self) {
-        self.store.feature_level_reached(LEVEL).await;
         let _leadership = LeadershipGuard(self);
         self.edit_report(|report| report.retain(|it| self.config.names.iter().any(|(name, _)| *name == it.name)));
         let health = watch::Sender::default();

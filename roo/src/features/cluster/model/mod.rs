@@ -84,7 +84,7 @@ pub(crate) struct Restored {
 pub(crate) struct NodeDetails {
     #[serde(flatten)]
     pub(crate) member: Node,
-    /// Its `--hostname`, or the name of its machine. Null for version 0.1.0, and if it has never answered.
+    /// Its `--hostname`, or the name of its machine. Null if it has never answered.
     pub(crate) name: Option<String>,
     /// Null if it has never answered.
     pub(crate) version: Option<String>,

@@ -23,7 +23,7 @@ pub(crate) struct Status {
     /// Why the node is not ready.
     pub(crate) waiting_for: Option<String>,
     pub(crate) awaiting_restore: bool,
-    /// Whether every call needs a token. Version 0.1.0 has no such lock.
+    /// Whether every call needs a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) api_locked: Option<bool>,
     pub(crate) cluster: Option<Id>,

@@ -328,7 +328,7 @@ fn is_own(record: &Record, door: &Door, snapshot: &Snapshot) -> bool {
 /// Writes this node's list of stopped services, unless the store has it already.
 async fn write_stopped(store: &Store, stopped: &Stopped, list: &StoppedList, lease: LeaseId) -> Result<(), Error> {
     let key = keys::stopped(&store.status().node_id.to_string());
-    if stopped.is_outdated(store, &key, list, lease) {
+    if stopped.is_outdated(&key, list, lease) {
         let success = vec![put_or_delete(key, list.value(), Some(lease))];
         store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
     }

@@ -48,7 +48,7 @@ fn name(place: usize) -> String {
     if place == 0 { ORIGINS.to_owned() } else { format!("{ORIGINS}-{place}") }
 }
 
-/// The origins that a container tells; [`MORE`] if there may be others, as where an older node has told nothing.
+/// The origins that a container tells; [`MORE`] if there may be others, as in a record that an earlier release has stored.
 fn of(instance: &Instance) -> Vec<&str> {
     let values = (0..).map_while(|place| instance.metadata.value(&name(place)));
     let told: Vec<&str> = values.flat_map(|value| value.split(' ')).collect();

@@ -230,7 +230,7 @@ impl Writer {
     /// The write of the list of stopped services' routes; `None` if the store has that list already.
     fn stopped_list_op(&self, lock: &Lock) -> Option<Op> {
         let key = keys::stopped(LOCK);
-        let is_outdated = self.stopped.is_outdated(&self.store, &key, &self.own_stopped, lock.lease);
+        let is_outdated = self.stopped.is_outdated(&key, &self.own_stopped, lock.lease);
         is_outdated.then(|| put_or_delete(key, self.own_stopped.value(), Some(lock.lease)))
     }
 

@@ -21,8 +21,6 @@ use crate::store::lock::{Fenced, Lock, Locks};
 use crate::store::{keys, singleton};
 
 pub(super) const LOCK: &str = "notify";
-/// The feature level from which nodes know the stored outbox.
-const LEVEL: u8 = keys::level::NOTIFY;
 /// The lock of a lost node expires after this many intervals, but not before [`LOCK_TTL_MIN`].
 const LOCK_TTL_INTERVALS: u32 = 3;
 const LOCK_TTL_MIN: Duration = Duration::from_secs(5);
@@ -32,20 +30,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
     let ttl = (notifier.interval * LOCK_TTL_INTERVALS).max(LOCK_TTL_MIN);
     stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await;
-    singleton::with_lock(
-        notifier.monitor.store.clone(),
-        LOCK.to_owned(),
-        LEVEL,
-        ttl,
-        stopping.clone(),
-        move |locks, lock| {
-            let (notifier, stopping) = (notifier.clone(), stopping.clone());
-            async move {
-                let _reset = ResetQueued;
-                report(&notifier, &locks, &lock, &stopping).await;
-            }
-        },
-    )
+    singleton::with_lock(notifier.monitor.store.clone(), LOCK.to_owned(), ttl, stopping.clone(), move |locks, lock| {
+        let (notifier, stopping) = (notifier.clone(), stopping.clone());
+        async move {
+            let _reset = ResetQueued;
+            report(&notifier, &locks, &lock, &stopping).await;
+        }
+    })
     .await;
 }
 

@@ -30,8 +30,6 @@ pub(super) struct RouteAlarms(BTreeMap<String, Alarms>);
 struct Alarms {
     /// The last alarm, and those in the day before it. Oldest first.
     times: Vec<Millis>,
-    /// Whether checks were failing when the route was last seen `failing`. Only nodes of 0.10.0 and earlier read it.
-    has_failed_checks: bool,
     /// Whether `/` had worked before. The nodes that have seen this may restart during the outage.
     has_root_worked: bool,
 }
@@ -73,7 +71,6 @@ impl RouteAlarms {
     pub(super) fn record_checks(&mut self, rule: &str, status: &Status) {
         let outcomes = &status.facts.outcomes;
         if let Some(alarms) = self.0.get_mut(rule) {
-            alarms.has_failed_checks = outcomes.failed_checks.is_some();
             alarms.has_root_worked = outcomes.has_root_worked;
         }
     }

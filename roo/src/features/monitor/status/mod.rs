@@ -7,7 +7,7 @@
 //! 2. After a failure, `forward::route_check` requests `/`. A program that only embeds `roo-proxy` gets no such checks.
 //! 3. Each node supplies what only it knows in one call (`node`): outcomes, instance health, files, ports, and its Docker
 //!    daemon's outages and deployments. For routes with failures, a second call fetches the counts and the checks
-//!    (`reports`). A node without that call, such as one of 0.8.0, counts with the verdict in its summary.
+//!    (`reports`). A node that fails that call counts with the verdict in its summary.
 //! 4. The node that is asked adds up the outcomes (`outcomes`), and adds the stored route, pauses, certificates and the
 //!    quorum. `decide` tries each cause, and the worst verdict gives the state, the cause and the fix.
 //! 5. The route list, the attention list and notifications render that result. No code parses a message.

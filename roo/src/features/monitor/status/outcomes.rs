@@ -15,7 +15,7 @@ pub(crate) struct Outcomes {
     pub(crate) failed_checks: Option<FailedChecks>,
     /// Whether `/` has ever worked on any node. Known only while the route has recent failures.
     pub(crate) has_root_worked: bool,
-    /// The last failure on a node that has sent no report, and calls the route `failing`. It may run an older release.
+    /// The last failure on a node that has sent no report, and calls the route `failing`.
     pub(crate) failing_without_report: Option<RequestFailure>,
     /// The last request got a 5xx from an instance that was replaced or restarted since.
     pub(crate) has_outdated_errors: bool,

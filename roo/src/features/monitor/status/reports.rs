@@ -23,7 +23,7 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     });
 }
 
-/// The reports of each node, in the order of `rules`. A list is empty if its node fails, or runs 0.8.0 or older.
+/// The reports of each node, in the order of `rules`. A list is empty if its node fails.
 pub(super) async fn ask(store: &Store, nodes: &[NodeId], rules: &[Arc<str>]) -> Vec<Vec<Option<Report>>> {
     if rules.is_empty() {
         return Vec::new();

@@ -96,7 +96,6 @@ pub(crate) async fn rollback(
     rights.check_read(key.as_str())?;
     rights.check_write(key.as_str())?;
     let Query(query) = query?;
-    api.require_level(keys::level::HISTORY_PREFIX)?;
 
     history::catch_up(&api.store, Some(&key)).await;
     let current = api.store.get(&key, ReadLevel::Linearizable).await?;

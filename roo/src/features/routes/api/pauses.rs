@@ -41,7 +41,6 @@ pub(crate) async fn pause(
         return Err(bad_pause("the body must be empty or a JSON object, such as {\"hold\": \"10s\"}"));
     }
     pause::maintenance(&maintenance).map_err(bad_pause)?;
-    api.require_level(keys::level::PAUSE_PREFIX)?;
     let routes = covered(&api.routes.state(), &target);
     if routes == 0 {
         return Err(ApiError::not_found(format!("there is no route for {target}")).hint("`roo route ls` lists them"));

@@ -150,10 +150,6 @@ impl Applier {
         let name = set_name(request.name.as_deref())?;
         // Before the entries, so that it differs if another apply writes while they are read.
         let last = self.store.get(&keys::last_apply(), ReadLevel::Linearizable).await?;
-        // A node of feature level 3 writes a large apply in parts, and holds this key with a lease meanwhile.
-        if last.as_ref().is_some_and(|entry| entry.lease.is_some()) {
-            return Ok(None);
-        }
         if let Some((key, revision)) = caller.precondition()
             && self.store.get(&key, ReadLevel::Stale).await?.map(|entry| entry.mod_revision) != Some(revision)
         {

@@ -31,10 +31,6 @@ impl Applier {
         if has(EntryKind::Route) && level::check(&self.store).is_ok() {
             success.push(caller.author().to_op());
         }
-        // A node of feature level 3 needs this marker to load both kinds together.
-        if has(EntryKind::Route) && has(EntryKind::Policy) {
-            success.push(put(keys::joint_write(), Bytes::new()));
-        }
         success.push(put(keys::last_apply(), Bytes::new()));
         let outcome = self.store.large_txn(Txn { compare, success, failure: Vec::new() }).await?;
         if let Some(last) = steps.last().filter(|_| outcome.succeeded) {

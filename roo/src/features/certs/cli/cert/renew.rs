@@ -126,7 +126,7 @@ async fn wait(
             let error = match &details.renewal_request {
                 // Until the node has seen this request, it may still show the result of an earlier request.
                 Some(request) => request.error.as_ref().filter(|_| now.asked != before.asked),
-                // A revocation, or a node of an older release.
+                // A revocation.
                 None if has_failed && !next_type_follows(challenges_before, &details, &mut failed_types) => {
                     now.last_error.as_ref()
                 }

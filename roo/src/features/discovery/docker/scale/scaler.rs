@@ -27,8 +27,6 @@ use crate::store::lock::Locks;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest time between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(10);
-/// An older node would neither report use nor wake a service.
-const FEATURE_LEVEL: u8 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -100,11 +98,8 @@ impl Scaler {
             return false;
         }
 
-        let blocked = match self.store.require_feature_level(FEATURE_LEVEL) {
-            Err(error) => Some(format!("Roo does not scale it: {error}")),
-            Ok(()) => snapshot.tasks_error.clone(),
-        };
-        let round = self.exchange(blocked.as_deref()).await;
+        let blocked = snapshot.tasks_error.as_deref();
+        let round = self.exchange(blocked).await;
 
         let now = Instant::now();
         let mut is_due = false;
