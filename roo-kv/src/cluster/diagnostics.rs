@@ -14,6 +14,7 @@ use super::conflict::{Conflict, Dispensable};
 use crate::node::Node;
 use crate::node::diverged::{DivergedPeer, Side};
 use crate::raft::Room;
+use crate::types::level::{OLD_RELEASE_FIX, OLDEST_LEVEL};
 use crate::types::status::{Phase, Status};
 use crate::types::wait::{DEFAULT_PROGRAM, Installation, Wait};
 
@@ -63,11 +64,13 @@ impl Diagnostics {
         let wait = match &status.phase {
             Phase::Forming { .. } => self
                 .diverged_wait(node)
+                .or_else(|| old_release_wait(node, &status))
                 .or_else(|| other_secret_wait(node, &status))
                 .unwrap_or_else(|| node.member_state.reported_wait()),
             Phase::NoLeader => self
                 .diverged_wait(node)
                 .or_else(|| self.foreign_cluster_wait(node, &status))
+                .or_else(|| old_release_wait(node, &status))
                 .or_else(|| other_secret_wait(node, &status))
                 .or_else(|| full_disk_wait(node, &status))
                 .or_else(|| status.quorum_wait())?,
@@ -200,6 +203,18 @@ impl Diagnostics {
 fn conflict_at(node: &Node, address: &str) -> Option<Conflict> {
     let other = node.handshake.foreign_clusters().into_iter().find(|other| other.meeting.address == address)?;
     Some(Conflict { own: node.summary(), other })
+}
+
+/// Refused members count as unreachable. They are up, so the usual advice to run a rescue would be wrong.
+fn old_release_wait(node: &Node, status: &Status) -> Option<Wait> {
+    let old = status.members.iter().filter(|member| node.levels.lacks(member.id, OLDEST_LEVEL));
+    let addresses: Vec<&str> = old.map(|member| member.address.as_str()).collect();
+    if addresses.is_empty() {
+        return None;
+    }
+
+    let reason = format!("a leader: the members at {} run a release before 0.11.0", addresses.join(", "));
+    Some(Wait::new(reason, OLD_RELEASE_FIX))
 }
 
 /// The wait of a member without a leader whose voters are up, but have another secret. A rescue would split the cluster.

@@ -31,8 +31,10 @@ async fn one_upgraded_node_names_the_fix_and_all_nodes_can_be_upgraded_together(
 
     hosts[0].kill().await?;
     hosts[0].spawn(&roo_bin()).await?;
-    until("the upgraded node logs the fix", async || {
+    until("the upgraded node logs and reports the fix", async || {
         ensure!(hosts[0].node.process.output().contains(OLD_RELEASE_FIX));
+        let status = hosts[0].node.api.status().await?;
+        ensure!(status["waiting_for"].as_str().is_some_and(|wait| wait.contains(OLD_RELEASE_FIX)), "{status}");
         Ok(())
     })
     .await?;

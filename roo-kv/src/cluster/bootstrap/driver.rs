@@ -24,7 +24,7 @@ use crate::peer::{Answer, Ask, HelloAnswer, LinkError, Refusal, StandingForm};
 use crate::runtime::blocking;
 use crate::state::has_key;
 use crate::types::id::NodeId;
-use crate::types::level::OLDEST_LEVEL;
+use crate::types::level::{OLD_RELEASE_FIX, OLDEST_LEVEL};
 use crate::types::membership::Peers;
 use crate::types::wait::Wait;
 
@@ -166,6 +166,13 @@ impl Former {
 
     /// Asks the member at `via` to add this node, and reports a refusal that lasts.
     async fn join(&mut self, via: &str) {
+        // That cluster would add this node, which then refuses its leader.
+        if self.node.book.node_at(via).is_some_and(|member| self.node.levels.lacks(member, OLDEST_LEVEL)) {
+            let reason = format!("an upgrade of the node at {via}, which runs a release before 0.11.0");
+            self.say(Wait::new(reason, OLD_RELEASE_FIX));
+            return;
+        }
+
         let asked = Instant::now();
         if self.join_failing_since.is_none() {
             self.say(Wait::brief("the cluster's leader to add this node"));
