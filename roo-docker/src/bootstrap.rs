@@ -6,7 +6,7 @@
 use std::net::{IpAddr, UdpSocket};
 
 use jiff::SignedDuration;
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 
 use crate::engine::machines::{Machine, SwarmNode, SwarmService};
 use crate::engine::tls::Tls;

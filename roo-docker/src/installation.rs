@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::Value;
 
 use crate::engine::Engine;

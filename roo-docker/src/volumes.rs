@@ -1,6 +1,6 @@
 //! Finds data volumes of Roo that no container uses, as after a stack was deployed under another name.
 
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::Value;
 
 use crate::engine::Engine;

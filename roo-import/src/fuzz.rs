@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use roo_proxy::{RouteDocument, RuleKey, Scheme};
+use roo_route::{Route, RuleKey, Scheme};
 use serde_json::json;
 
 use super::{Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, members};
@@ -48,7 +48,7 @@ pub(super) fn check(import: &Import) {
     for (key, route) in members(routes) {
         RuleKey::parse_typed(key, Scheme::Https).unwrap();
         let document = if route.is_object() { route.clone() } else { json!({ "to": route }) };
-        RouteDocument::parse_new(document.to_string().as_bytes()).unwrap();
+        Route::parse_new(document.to_string().as_bytes()).unwrap();
         assert!(routes.get(key.split('/').next().unwrap()).is_some(), "{key} has no last rule");
         assert_eq!(document.get("match").is_some(), key.contains(';'));
         let messages = &import.sites[key.split('/').next().unwrap()];

@@ -75,7 +75,7 @@ fn host_of(regex: &str) -> Option<String> {
         Some(rest) => format!("*{}", rest.strip_prefix(['+', '*'])?),
         None => regex,
     };
-    let host = roo_proxy::HostPattern::parse(&host.replace("\\.", ".").replace("\\-", "-")).ok()?;
+    let host = roo_route::HostPattern::parse(&host.replace("\\.", ".").replace("\\-", "-")).ok()?;
     Some(host.to_string()).filter(|host| host.contains('.'))
 }
 

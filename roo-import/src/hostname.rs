@@ -2,13 +2,13 @@
 
 use std::net::Ipv4Addr;
 
-use roo_proxy::{HostName, HostPattern, NameError};
+use roo_route::{HostName, HostPattern, NameError};
 
 const BAD_CHARACTER: &str = "it may contain letters, digits, '-', '_' and '.' only";
 const EMPTY_LABEL: &str = "a part between the dots is empty";
 
 /// Validates a host without a port, which may start with `*.`. Returns it in lower case and A-label form, without a trailing dot.
-#[deprecated(note = "use roo_proxy::HostPattern::parse")]
+#[deprecated(note = "use roo_route::HostPattern::parse")]
 pub fn normalize_host(host: &str) -> Result<String, &'static str> {
     let host = HostPattern::parse(host).map_err(reason)?.to_string();
 
@@ -21,7 +21,7 @@ pub fn normalize_host(host: &str) -> Result<String, &'static str> {
 }
 
 /// Checks an ASCII host name without a trailing dot.
-#[deprecated(note = "use roo_proxy::HostName::parse")]
+#[deprecated(note = "use roo_route::HostName::parse")]
 pub fn check_name(name: &str) -> Result<(), &'static str> {
     if !name.is_ascii() {
         return Err(BAD_CHARACTER);

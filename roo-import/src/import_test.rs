@@ -661,26 +661,3 @@ fn the_longest_idle_timeout_of_a_body_holds() {
         assert_eq!(import.document["routes"]["shop.test"]["body_timeout"], expected, "{timeouts}");
     }
 }
-
-#[test]
-fn no_imported_rule_inherits_a_guard_that_nginx_does_not_apply() {
-    let import = nginx(
-        "server { listen 443 ssl; server_name shop.test; root /srv/www;
-            location / { deny 192.0.2.0/24; proxy_pass http://app; }
-            location /static/ { }
-            location /lan/ { allow 10.0.0.0/8; deny all; proxy_pass http://lan; }
-            location /hook/ { proxy_pass http://hook; } }
-        server { listen 80; server_name shop.test; location / { proxy_pass http://app; } }",
-    );
-    let import = import.unwrap();
-
-    let mut table = roo_proxy::RouteTable::default();
-    let mut keys = Vec::new();
-    for (name, route) in members(&import.document["routes"]) {
-        let key = roo_proxy::RuleKey::parse_typed(name, roo_proxy::Scheme::Https).unwrap();
-        let text = route.as_str().map_or_else(|| route.to_string(), str::to_owned);
-        table.set_document(&key, text.parse().unwrap());
-        keys.push(key);
-    }
-    assert!(keys.len() > 4 && keys.iter().all(|key| table.inheritance(key).is_none()), "{}", import.document);
-}

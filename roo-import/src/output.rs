@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::{Route, RuleKey};
 use serde_json::{Map, Value, json};
 
 use super::condition::{ALWAYS, Condition};
@@ -294,7 +294,7 @@ fn valid(rule: &Rule) -> Value {
             document["match"] = rule.when.to_match();
         }
         let fault = |error| format!("{}: the converted rule is not valid: {error}", rule.place);
-        RouteDocument::parse_new(document.to_string().as_bytes()).map(|_| document).map_err(fault)
+        Route::parse_new(document.to_string().as_bytes()).map(|_| document).map_err(fault)
     };
     let mut document = rule.document.clone();
     if let Some(bytes) = remove(&mut document, "max_body_bytes").and_then(|bytes| bytes.as_u64()) {

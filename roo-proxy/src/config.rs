@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use roo_route::HostName;
+use roo_route::fields::default_duration;
+use roo_route::policy::Cors;
 
-use crate::fields::keys;
 use crate::message::trace::TraceContext;
-use crate::route::host::HostName;
-use crate::route::policy::Cors;
 
 /// Settings of one proxy, fixed from start to end.
 #[derive(Clone, Debug)]
@@ -148,12 +148,12 @@ impl Default for Timeouts {
             handshake: Duration::from_secs(10),
             header: Duration::from_secs(10),
             idle: Duration::from_secs(75),
-            body: keys::BODY_TIMEOUT.default_value(),
-            tunnel: keys::TUNNEL_TIMEOUT.default_value(),
-            connect: keys::CONNECT_TIMEOUT.default_value(),
-            response: keys::RESPONSE_TIMEOUT.default_value(),
-            replacement: keys::REPLACEMENT_TIMEOUT.default_value(),
-            idle_upstream: keys::IDLE_TIMEOUT.default_value(),
+            body: default_duration("body_timeout"),
+            tunnel: default_duration("tunnel_timeout"),
+            connect: default_duration("connect_timeout"),
+            response: default_duration("response_timeout"),
+            replacement: default_duration("replacement_timeout"),
+            idle_upstream: default_duration("idle_timeout"),
             half_closed: Duration::from_secs(5),
         }
     }

@@ -29,21 +29,18 @@
 //!
 //! # Vocabulary
 //!
-//! - An *origin* ([`Origin`]) is what a client asks for: host, port and scheme.
-//! - A *destination* ([`Destination`]) is one upstream as written in a route; its name may resolve to
-//!   several addresses, and each of them takes part in the rotation.
-//! - A *service* is a name under [`SERVICE_SUFFIX`] as the host of a destination. The [`ServiceTable`] has its
+//! [`roo_route`] defines *origin*, *destination*, *route* and *rule*.
+//!
+//! - A *service* is a name under [`SERVICE_SUFFIX`](roo_route::SERVICE_SUFFIX) as the host of a destination. The [`ServiceTable`] has its
 //!   *endpoints* ([`Endpoint`]): where each of its instances listens.
-//! - A *route* ([`Route`]) leads from one origin to its destinations. A *rule* is a route under a [`RuleKey`]: an origin, a
-//!   path prefix and an optional name. Its conditions and policies are in [`policy`].
 //! - A *worker* is a thread with its own event loop, its own listening sockets and its own pool of
 //!   upstream connections; nothing on a request's way is shared with another worker but the snapshots.
 //!
-//! Layers, lowest first: `map`, `parse`, `trust`, `outgoing`, `codec`, `route`, `message`, `config`, `net`, `tls`,
+//! Layers, lowest first: `map`, `trust`, `outgoing`, `codec`, `files`, `services`, `message`, `config`, `net`, `tls`,
 //! `upstream`, `router`, `telemetry`, `worker`, `forward`, `pipeline`, `server`, `control`.
 
+pub mod files;
 pub mod outgoing;
-pub mod parse;
 pub mod trust;
 
 mod codec;
@@ -54,16 +51,14 @@ mod map;
 mod message;
 mod net;
 mod pipeline;
-mod route;
 mod router;
 mod server;
+mod services;
 mod telemetry;
 mod tls;
 mod upstream;
 mod worker;
 
-pub use codec::proxy_protocol::ProxyProtocol;
-pub use codec::shell_word::ShellWord;
 pub use config::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config, Limits, Timeouts};
 pub use control::exception_findings::ExceptionFindings;
 pub use control::explain::{Explanation, Forwarding, InstanceState, InstanceView, Rule};
@@ -87,22 +82,11 @@ pub use net::log_throttle::LogThrottle;
 pub use net::machine::Machine;
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use pipeline::node_health::HEALTH_PATH;
-pub use route::destination::{Destination, DestinationError, DestinationHost, SERVICE_SUFFIX};
-pub use route::host::{HostName, HostPattern, NameError};
-pub use route::key::{PathPrefix, RuleKey, RuleKeyError, RuleName};
-pub use route::origin::{Origin, OriginError, Scheme};
-pub use route::origin_settings::{Misplaced, OriginSettings};
-pub use route::policy;
-pub use route::protocol::Protocol;
-pub use route::service_table::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
-pub use route::stream::{StreamSettings, Transport};
-pub use route::{Access, CONTAINER_SOURCE_PREFIX, RouteDocument, SWARM_SOURCE_PREFIX, Strictness, is_from_labels};
-pub use route::{Balance, Ejection, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, Weighted};
-pub use route::{fields, files};
 pub use router::choice::shares_requests;
 pub use router::inheritance::{Inheritance, InheritanceEffect};
 pub use router::{CATCH_ALL_CERTIFICATE, PolicyFinding, RouteTable, RuleFinding, RuleWarning};
 pub use server::thread::StartError;
+pub use services::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
 pub use telemetry::address_mask::AddressMask;
 pub use telemetry::event::{Event, Events};
 pub use telemetry::live::{RequestFilter, RequestSample, RequestView, SampledRequest, TailBatch};

@@ -12,10 +12,9 @@ use http::{HeaderMap, Uri};
 use hyper_util::client::legacy::connect::proxy;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
+use roo_route::parse::PemBundle;
 use tokio::net::TcpStream;
 use tower::{ServiceExt, service_fn};
-
-use crate::parse::PemBundle;
 
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(24);
 

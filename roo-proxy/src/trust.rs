@@ -4,12 +4,12 @@
 //! a self-signed certificate with `CA:TRUE`, which `openssl req -x509` makes by default. A listed certificate must still be
 //! within its validity period, allow the purpose, and name the server.
 
-pub(crate) mod list;
 pub(crate) mod revocation;
 mod validity;
 
 use std::sync::{Arc, OnceLock};
 
+use roo_route::parse::{TrustError, anchors};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
@@ -19,7 +19,6 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate};
 
-pub use list::has_older_list;
 use revocation::{Chain, Revocations};
 pub use validity::Validity;
 
@@ -30,20 +29,6 @@ pub enum Roots {
     Listed,
     /// The listed certificates and the system's roots.
     ListedAndSystem,
-}
-
-/// Why certificates cannot be used as a CA file.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TrustError {
-    /// Nothing is listed.
-    #[error("there is no CERTIFICATE section")]
-    Empty,
-    /// A listed certificate does not parse.
-    #[error("certificate {number} is not a valid X.509 certificate")]
-    Invalid {
-        /// Its position, from 1.
-        number: usize,
-    },
 }
 
 /// A verifier of servers, for `ClientConfig::builder().dangerous().with_custom_certificate_verifier(..)`.
@@ -81,15 +66,6 @@ pub(crate) fn client_verifier(
     }
     let chains = builder.build().map_err(|_| TrustError::Empty)?;
     Ok(Arc::new(ClientVerifier { listed, chains, revocations }))
-}
-
-/// The listed certificates as trust anchors.
-pub(crate) fn anchors(listed: &[CertificateDer<'static>]) -> Result<RootCertStore, TrustError> {
-    let mut roots = RootCertStore::empty();
-    for (index, certificate) in listed.iter().enumerate() {
-        roots.add(certificate.clone()).map_err(|_| TrustError::Invalid { number: index + 1 })?;
-    }
-    if roots.is_empty() { Err(TrustError::Empty) } else { Ok(roots) }
 }
 
 fn system_roots() -> &'static Arc<RootCertStore> {

@@ -1,8 +1,7 @@
 //! Roo: a Raft-clustered HTTPS reverse proxy with ACME, for Docker Swarm and beyond.
 //!
-//! This crate is the binary: configuration, wiring, the API and the command line. It connects five libraries:
-//! `roo-kv` (the store), `roo-proxy` (the data plane), `roo-acme` (certificates), `roo-docker` (labels and imports) and
-//! `roo-discovery` (the service registry). `roo-docker` uses the route documents of `roo-proxy`; the others are independent.
+//! This crate is the binary: configuration, wiring, the API and the command line. It connects the library crates, which
+//! `ARCHITECTURE.md` lists.
 //!
 //! Layers, lowest first: `error`, `opaque`, `task`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`,
 //! `store`, `context`, `api`, `cli`, `features`, `app`.

@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256};
-use roo_proxy::{Certificates, HostName, certified_key};
+use roo_proxy::{Certificates, certified_key};
+use roo_route::HostName;
 
 use crate::options::Options;
 use crate::table::Table;

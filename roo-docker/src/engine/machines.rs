@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::Value;
 
 use super::model::task::Listed;

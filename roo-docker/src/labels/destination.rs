@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use roo_proxy::{Destination, DestinationError};
+use roo_route::{Destination, DestinationError};
 use serde_json::{Value, json};
 use url::Url;
 

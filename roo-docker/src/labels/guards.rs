@@ -1,6 +1,6 @@
 //! Classifies labels by what ignoring them would expose, from the columns of the field table.
 
-use roo_proxy::fields::{self, Field, Kind};
+use roo_route::fields::{self, Field, Kind};
 
 use super::{native, settings, spelling};
 

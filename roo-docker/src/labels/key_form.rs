@@ -1,7 +1,7 @@
 //! The key form: a label named as the key in the store, `com.roo.host:<host>[:<port>]:<scheme>`, with the
 //! destination's URL as its value.
 
-use roo_proxy::Scheme;
+use roo_route::Scheme;
 
 use super::label_set::Sheet;
 use super::origin::{HostPort, parse_scheme};

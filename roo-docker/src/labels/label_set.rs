@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_proxy::Scheme;
+use roo_route::Scheme;
 
 use super::limits::{FAULTS_MAX, RULE_BYTES_MAX, RULES_MAX};
 use super::native::Group;

@@ -1,6 +1,6 @@
 //! The family of the original Roo: `OriginHosts` and its companions.
 
-use roo_proxy::Scheme;
+use roo_route::Scheme;
 
 use super::destination;
 use super::label_set::Sheet;

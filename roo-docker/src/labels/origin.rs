@@ -1,6 +1,6 @@
 //! The origin side of a route: what clients ask for.
 
-use roo_proxy::{HostPattern, Scheme};
+use roo_route::{HostPattern, Scheme};
 use url::Host;
 
 use super::{Fault, key_form};
@@ -154,11 +154,11 @@ impl LabelRoute {
 
 /// The port of `host`. The error quotes the whole host.
 fn parse_host_port(host: &str, port: &str) -> Result<u16, Fault> {
-    roo_proxy::Origin::parse_port(port)
+    roo_route::Origin::parse_port(port)
         .map_err(|error| Fault::Host { value: host.to_owned(), reason: error.to_string() })
 }
 
 /// A port number, never 0.
 pub(crate) fn parse_port(value: &str) -> Result<u16, Fault> {
-    roo_proxy::Origin::parse_port(value).map_err(|_| Fault::Port { value: value.to_owned() })
+    roo_route::Origin::parse_port(value).map_err(|_| Fault::Port { value: value.to_owned() })
 }

@@ -1,6 +1,6 @@
 //! Path prefixes in labels.
 
-use roo_proxy::{PathPrefix, RuleKeyError};
+use roo_route::{PathPrefix, RuleKeyError};
 
 use super::Fault;
 

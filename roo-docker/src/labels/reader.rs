@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roo_proxy::Scheme;
+use roo_route::Scheme;
 
 use super::label_set::Sheet;
 use super::limits::SETTINGS_MAX;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use roo_proxy::fields::{self, Field, Kind};
+use roo_route::fields::{self, Field, Kind};
 use serde_json::{Value, json};
 
 use super::label_set::Sheet;

@@ -1,7 +1,7 @@
 //! Finds the label that an unknown one was meant to be.
 
-use roo_proxy::fields::{self, Field};
-use roo_proxy::parse::suggest::{self, Candidate};
+use roo_route::fields::{self, Field};
+use roo_route::parse::suggest::{self, Candidate};
 
 use super::{Fault, guards, key_form, legacy, native, settings};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 
 use super::Translation;
 use crate::labels::native;

@@ -50,7 +50,7 @@ fn check(descriptions: Vec<Description>) {
             let mut document = serde_json::json!({});
             if route.settings.iter().all(|setting| setting.write_to(&mut document).is_ok()) {
                 document["to"] = route.to.iter().map(|target| target.url.as_str()).collect();
-                let _ = roo_proxy::RouteDocument::parse_new(document.to_string().as_bytes());
+                let _ = roo_route::Route::parse_new(document.to_string().as_bytes());
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use tokio::time::Instant;
 
 use crate::engine::model::task::Listed;

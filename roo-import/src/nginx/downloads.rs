@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 use serde_json::{Value, json};
 
 use super::download_headers::WANTED;
@@ -144,7 +144,7 @@ impl<'a> State<'a> {
         let prefix = format!("{}/", path.trim_end_matches('/'));
         let directory = rule::absolute(&directory).ok()?;
         let sample = json!({ "to": "http://app", FIELD: { &prefix: directory } });
-        RouteDocument::parse_new(sample.to_string().as_bytes()).is_ok().then_some((prefix, directory))
+        Route::parse_new(sample.to_string().as_bytes()).is_ok().then_some((prefix, directory))
     }
 
     /// Whether a request that the current location admits is also admitted in that of `target`. Roo checks only the first.

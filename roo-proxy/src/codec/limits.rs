@@ -27,9 +27,6 @@ pub(crate) const TRAILERS_MAX: usize = 128;
 /// Addresses that one request may try.
 pub(crate) const TRIES: usize = 3;
 
-/// Destinations per route.
-pub(crate) const DESTINATIONS_MAX: usize = 64;
-
 /// Requests that may wait for the same service. One more is answered at once.
 pub(crate) const WAITING_MAX: usize = 16 * 1024;
 
@@ -51,7 +48,7 @@ mod tests {
             ("trailer size", TRAILERS_BYTES_MAX),
             ("trailers per body", TRAILERS_MAX),
             ("attempts per request", TRIES),
-            ("destinations per route", DESTINATIONS_MAX),
+            ("destinations per route", roo_route::DESTINATIONS_MAX),
             ("requests waiting for a task, per route", WAITING_MAX),
         ]);
         let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/limits.md"))

@@ -22,7 +22,6 @@ mod repair;
 mod request;
 mod response;
 mod scan;
-pub(crate) mod shell_word;
 mod trailers;
 pub(crate) mod websocket;
 

@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Release;
 
+use roo_route::HostPattern;
+use roo_route::WildcardDepth::OneLabel;
+
 use super::Control;
-use crate::route::host::HostPattern;
-use crate::route::host::WildcardDepth::OneLabel;
-use crate::route::service_table::ServiceTable;
-use crate::route::versions::version;
 use crate::router::Entry;
+use crate::services::ServiceTable;
+use crate::services::versions::version;
 use crate::worker::cache::CachePurge;
 
 impl Control {
@@ -32,7 +33,7 @@ impl Control {
         let is_meant = |entry: &&Arc<Entry>| entry.key.as_ref().is_some_and(|key| serves(&key.origin.host));
         routes
             .entries()
-            .filter(|entry| entry.route.has_cache())
+            .filter(|entry| entry.route.settings().cache.is_on())
             .filter(is_meant)
             .map(|entry| entry.origin.clone())
             .collect()
@@ -43,13 +44,14 @@ impl Control {
         let routes = Arc::clone(&self.0.routes.load());
         let counts =
             |entry: &Arc<Entry>| entry.cache_counts().map(|(hits, requests)| (entry.origin.clone(), hits, requests));
-        routes.entries().filter(|entry| entry.route.has_cache()).filter_map(counts).collect()
+        routes.entries().filter(|entry| entry.route.settings().cache.is_on()).filter_map(counts).collect()
     }
 
     /// A service that is stopped or scaled to zero keeps the versions that ran last, and so its cached responses.
     pub(super) fn with_last_versions(&self, mut services: ServiceTable) -> ServiceTable {
         let (routes, previous) = (Arc::clone(&self.0.routes.load()), self.0.services.load());
-        let upstreams = routes.entries().filter(|entry| entry.route.has_cache()).flat_map(|it| &it.upstreams.list);
+        let upstreams =
+            routes.entries().filter(|entry| entry.route.settings().cache.is_on()).flat_map(|it| &it.upstreams.list);
         for service in upstreams.filter_map(|upstream| upstream.service()) {
             services.versions.keep_last(service, &previous.versions);
         }

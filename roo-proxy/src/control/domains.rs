@@ -1,9 +1,9 @@
 //! Customer domains: handshakes for unknown names, and the endpoints of `domains.ask`.
 
+use roo_route::{HostName, HostPattern};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Control;
-use crate::route::host::{HostName, HostPattern};
 use crate::worker::domains::{DomainQuery, DomainRequest, DomainVerdict};
 
 impl Control {

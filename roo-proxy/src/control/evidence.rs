@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use roo_route::RuleKey;
 use tokio::time::Instant;
 
 use super::Control;
 use super::explain::renewed;
-use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::evidence::{Millis, Report, Share, Summary};

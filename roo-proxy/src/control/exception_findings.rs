@@ -5,14 +5,13 @@
 use std::time::Duration;
 
 use percent_encoding::utf8_percent_encode;
+use roo_route::files::SPECIAL;
+use roo_route::policy::{Exception, Exceptions};
+use roo_route::{HostName, HostPattern, RuleKey};
 
 use super::Control;
 use super::explain_request::{ExplainRequest, Fallback, Trace};
 use crate::pipeline::explain::Lookup;
-use crate::route::files::source::SPECIAL;
-use crate::route::host::{HostName, HostPattern};
-use crate::route::key::RuleKey;
-use crate::route::policy::{Exception, Exceptions};
 use crate::router::rules::Rule;
 use crate::router::spelling::below;
 use crate::router::{Entry, RouteTable, RuleFinding};

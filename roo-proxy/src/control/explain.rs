@@ -4,18 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use roo_route::{Balance, DestinationHost, Ejection, HostName, HostPattern, Origin, Scheme};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::Control;
 use super::explain_request::ExplainRequest;
 use crate::forward::pick::await_first_lookup;
-use crate::route::destination::DestinationHost;
-use crate::route::host::{HostName, HostPattern};
-use crate::route::origin::{Origin, Scheme};
-use crate::route::service_table::ServiceTable;
-use crate::route::{Balance, Ejection};
 use crate::router::Entry;
+use crate::services::ServiceTable;
 use crate::upstream::group::{Group, Member, Sources};
 use crate::upstream::health::{HealthStates, Readiness, STEPS};
 use crate::upstream::instance::Chosen;

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::Version;
+use roo_route::policy::PolicyName;
+use roo_route::{HostName, Scheme};
 use serde::Serialize;
 
 use super::Control;
@@ -12,9 +14,6 @@ use crate::codec::{Fields, Framing, Request};
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect, PolicyReply, explain_lookup};
 use crate::pipeline::{check_path, is_unknown_challenge};
-use crate::route::host::HostName;
-use crate::route::origin::Scheme;
-use crate::route::policy::PolicyName;
 use crate::router::choice::{Choice, Member};
 use crate::router::conditions::MatchInput;
 use crate::router::index::{AMBIGUOUS_PATH, Index, UNKNOWN_PATH};

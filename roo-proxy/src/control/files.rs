@@ -5,20 +5,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_route::Route;
+use roo_route::files::{FileSource, Location};
 use rustix::fs::{OFlags, ResolveFlags};
 
 use super::Control;
-use crate::route::RouteDocument;
-use crate::route::files::directory::{BENEATH, blocking, open, open_directory};
-use crate::route::files::source::Location;
-use crate::route::files::{FileSource, Sites};
+use crate::files::Sites;
+use crate::files::directory::{BENEATH, blocking, open, open_directory};
 
 /// A check of directories that takes longer reports nothing.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Control {
     /// Why this node cannot open a directory of a route's `file:`, `files.root` or `accel_redirect`, and the fix.
-    pub async fn directory_fault(&self, route: &RouteDocument) -> Option<(String, String)> {
+    pub async fn directory_fault(&self, route: &Route) -> Option<(String, String)> {
         let all = route.directories().map(|path| ((), path)).collect();
         self.check_directories(all).await.pop().map(|((), cause, fix)| (cause, fix))
     }

@@ -3,14 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use roo_route::{DestinationHost, RuleKey, ShellWord};
 use tokio::time::Instant;
 
 use super::Control;
 use super::explain::renewed;
 use super::inspect::{UpstreamView, upstream};
-use crate::codec::shell_word::ShellWord;
-use crate::route::destination::DestinationHost;
-use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::group::{Group, Member};

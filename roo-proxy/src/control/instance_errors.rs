@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use roo_route::DestinationHost;
 use tokio::time::Instant;
 
 use super::Control;
 use super::health::has_failed_lookups;
-use crate::route::destination::DestinationHost;
-use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
+use crate::services::ServiceTable;
 use crate::upstream::address::Address;
 use crate::upstream::connect_failure::{ConnectFailure, ConnectFailureKind};
 use crate::upstream::group::{Group, Member};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Control;
-use crate::route::service_table::LatencyLimits;
+use crate::services::LatencyLimits;
 use crate::upstream::group::Member;
 use crate::upstream::limits::LatencyLimit;
 

@@ -33,10 +33,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use roo_route::HostName;
+
 use crate::message::static_replies::Replies;
-use crate::route::host::HostName;
-use crate::route::service_table::ServiceTable;
 use crate::router::RouteTable;
+use crate::services::ServiceTable;
 use crate::telemetry::access_log::Writer;
 use crate::tls::certificate::Certificates;
 use crate::tls::{TemporaryCertificate, TicketKeys, TlsAnswers};

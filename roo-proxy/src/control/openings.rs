@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use roo_route::{HostPattern, RuleKey};
+
 use super::Control;
 use super::exception_findings::{TIMEOUT, UNUSED_NAME, encoded, request_for};
 use crate::pipeline::explain::Lookup;
-use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
 use crate::router::spelling::below;
 use crate::router::{RouteTable, RuleFinding};
 

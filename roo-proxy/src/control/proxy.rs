@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use roo_route::{Scheme, TlsPolicy};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -15,8 +16,6 @@ use super::Control;
 use crate::config::Config;
 use crate::net::listener::{Bound, Listeners, ListeningSocket};
 use crate::net::machine::Machine;
-use crate::route::TlsPolicy;
-use crate::route::origin::Scheme;
 use crate::server::ports::Opener;
 use crate::server::stream;
 use crate::server::thread::{self, StartError};

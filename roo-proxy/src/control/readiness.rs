@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use roo_route::{DestinationHost, RuleKey};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Control;
-use crate::route::destination::DestinationHost;
-use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::instance::Instance;
@@ -85,7 +84,7 @@ impl Control {
 
     async fn connect(&self, scope: ProbeScope, is_selected: impl Fn(&Entry) -> bool) {
         // An application is expected to be down during maintenance.
-        let is_served = |entry: &Entry| entry.may_connect() && entry.route.settings().maintenance.is_none();
+        let is_served = |entry: &Entry| entry.may_connect() && !entry.route.settings().maintenance.is_on();
         let routes = Arc::clone(&self.0.routes.load());
         let entries: Vec<Arc<Entry>> =
             routes.entries_and_standbys().filter(|entry| is_served(entry) && is_selected(entry)).cloned().collect();

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
+use roo_route::{HostName, HostPattern, RuleKey, Scheme, Transport};
+
 use super::Control;
 use super::explain_request::ExplainRequest;
-use crate::route::host::{HostName, HostPattern};
-use crate::route::key::RuleKey;
-use crate::route::origin::Scheme;
-use crate::route::stream::Transport;
 use crate::router::conditions::MatchInput;
 use crate::router::rules::Rules;
 use crate::router::{Entry, RouteTable};

@@ -4,12 +4,12 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use roo_route::{HostPattern, RuleKey, Transport};
+
 use super::Control;
 use super::explain::{Forwarding, forwarding};
 use super::proxy::Proxy;
-use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
-use crate::route::stream::Transport;
+use crate::router::client_lists::stream_refusal;
 use crate::worker::admission::rules::ClientRule;
 use crate::worker::stream_ports::{StreamPortView, StreamSocket};
 
@@ -66,7 +66,7 @@ impl Control {
         let by_rules = rules.iter().find_map(|rule| rule.explain(&self.0.admission, client).1);
         Some(StreamExplanation {
             forwarding: forwarding(&self.0, entry).await,
-            refusal: entry.route.stream_refusal(client).or(by_rules.map(|refusal| refusal.reason)),
+            refusal: stream_refusal(&entry.route, client).or(by_rules.map(|refusal| refusal.reason)),
             terminates_tls: entry.route.terminates_tls(),
         })
     }

@@ -12,18 +12,17 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use http::{HeaderMap, StatusCode};
+use roo_route::policy::Buffering;
 use tokio::time::{Instant, sleep_until};
 
 use super::{BodyRules, Downstream, More, Outgoing, SendError};
 use crate::codec::{Decoder, Encoder, Framing, Step};
-use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
 use crate::message::streaming;
 use crate::net::budget::Stall;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::fairness::yield_to_sockets;
 use crate::net::spool::{Full, PIECE_BYTES, Purpose, SMALL_BODY_BYTES, Spool, Storage};
-use crate::route::buffering::Buffering;
 use crate::router::Entry;
 use crate::worker::Worker;
 
@@ -85,7 +84,7 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
             return None;
         }
         (Buffering::Small, _) if announces_trailers() => return None,
-        (Buffering::Small, _) if outgoing.expects() && entry.route.get(keys::AWAIT_CONTINUE) => return None,
+        (Buffering::Small, _) if outgoing.expects() && *entry.route.settings().await_continue => return None,
         (Buffering::Small, _) => BufferPlan::Small,
         (Buffering::UpTo(bytes), _) => BufferPlan::Whole(bytes),
     };

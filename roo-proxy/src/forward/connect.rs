@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-use crate::codec::proxy_protocol::Ends;
+use crate::codec::proxy_protocol::{self, Ends};
 use crate::config::Timeouts;
 use crate::message::peer::Peer;
 use crate::net::deadline::Activity;
@@ -194,7 +194,7 @@ async fn send_proxy_header<S: AsyncWrite + Unpin>(
     ends: &Ends,
 ) -> Result<(), ConnectError> {
     match upstream.send_proxy {
-        Some(version) => stream.write_all(&version.header(ends)).await.map_err(ConnectError::Refused),
+        Some(version) => stream.write_all(&proxy_protocol::header(version, ends)).await.map_err(ConnectError::Refused),
         None => Ok(()),
     }
 }

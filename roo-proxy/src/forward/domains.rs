@@ -6,14 +6,13 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue};
+use roo_route::policy::ServiceUrl;
+use roo_route::{HostName, HostPattern};
 
 use super::subrequest::{Subrequest, SubrequestClient};
 use super::wake;
-use crate::fields::keys;
 use crate::map::Map;
 use crate::message::request_id::RequestId;
-use crate::route::host::{HostName, HostPattern};
-use crate::route::url::ServiceUrl;
 use crate::router::Entry;
 use crate::worker::Worker;
 use crate::worker::domains::{DomainQuery, DomainVerdict};
@@ -47,11 +46,11 @@ pub(crate) async fn run(worker: Rc<Worker>) {
 
 impl Endpoint {
     fn of(entry: &Arc<Entry>, host: &HostPattern) -> Option<Endpoint> {
-        let ask = entry.route.get(keys::DOMAINS_ASK)?;
+        let ask = entry.route.settings().domains.ask.as_deref()?;
         let is_own_service = ask.starts_with('/');
         let (client, path_and_query) = if is_own_service {
             let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host;
-            (SubrequestClient::for_route(entry, name.as_str().parse().ok()?), ask)
+            (SubrequestClient::for_route(entry, name.as_str().parse().ok()?), ask.to_owned())
         } else {
             let ServiceUrl { destination, path_and_query } = ask.parse().ok()?;
             (SubrequestClient::new(entry, &destination), path_and_query)

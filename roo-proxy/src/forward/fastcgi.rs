@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use http::Version;
+use roo_route::Scheme;
+use roo_route::fastcgi::{Application, SCRIPT_SUFFIX};
+use roo_route::files::path::requested;
 
 use super::Outgoing;
 use crate::codec::fastcgi::{ParamWriter, write_stdin};
-use crate::fields::keys;
 use crate::message::failure::Failure;
-use crate::route::fastcgi::{Application, SCRIPT_SUFFIX};
-use crate::route::files::path::requested;
-use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::upstream::fastcgi::RequestShape;
 use crate::worker::Worker;
@@ -42,7 +41,7 @@ impl Script {
         let name = target.split('?').next()?;
         let named = requested(name).filter(|path| path.ends_with(SCRIPT_SUFFIX));
         let file = named.map_or_else(|| application.index.clone(), String::from);
-        if !entry.route.has(keys::FASTCGI_ROOT) {
+        if !entry.route.settings().fastcgi.root.is_some() {
             // Any token may write `files.root`, so it must not lead to other scripts than a client's request does.
             let path = entry.route.files_root()?.directory()?.join(&file);
             worker.shared.file_roots.load().iter().find(|root| path.starts_with(root))?;

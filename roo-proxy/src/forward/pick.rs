@@ -7,14 +7,14 @@ use arc_swap::Guard;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use http::StatusCode;
+use roo_route::DestinationHost;
 use tokio::time::Instant;
 
 use super::edits::Affinity;
 use crate::config::Timeouts;
 use crate::message::failure::{Failure, Refusal};
-use crate::route::destination::DestinationHost;
-use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
+use crate::services::ServiceTable;
 use crate::upstream::TRIES;
 use crate::upstream::group::{Group, Member, Sources, Tried};
 use crate::upstream::health::HealthStates;

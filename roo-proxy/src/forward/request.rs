@@ -308,12 +308,11 @@ fn is_protocols(value: &[u8]) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use proptest::prelude::*;
+    use roo_route::{Route, Scheme};
 
     use super::*;
     use crate::codec::Fields;
     use crate::codec::proxy_protocol::Ends;
-    use crate::route::Route;
-    use crate::route::origin::Scheme;
     use crate::router::target::RecentHost;
     use crate::upstream::Upstreams;
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
+use roo_route::Route;
 use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -16,9 +17,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::pick::{Criteria, Picked, by_balance};
 use super::report;
 use crate::message::failure::Failure;
-use crate::route::RouteDocument;
-use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
+use crate::services::ServiceTable;
 use crate::upstream::group::{Sources, Tried};
 use crate::upstream::health::HealthStates;
 use crate::upstream::instance::{Cause, Chosen};
@@ -231,7 +231,7 @@ async fn run(scenario: &Scenario, is_plain_round_robin: bool) -> Vec<Served> {
     if is_plain_round_robin {
         route["ejection"] = json!({"failures": 0});
     }
-    let entry = Entry::for_subrequests("app.test:http".into(), route.to_string().parse::<RouteDocument>().unwrap());
+    let entry = Entry::for_subrequests("app.test:http".into(), route.to_string().parse::<Route>().unwrap());
     entry.upstreams.renew(&Addresses(ServiceTable::new([]), HealthStates::default()));
     let workers = places.map(|place| Semaphore::new(scenario.workers(place))).collect();
     let service = Arc::new(Service { scenario: scenario.clone(), entry, workers });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use roo_route::Transport;
 use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
@@ -16,8 +17,8 @@ use super::standby;
 use crate::codec::proxy_protocol::Ends;
 use crate::message::failure::Failure;
 use crate::net::descriptors::outside_reserve;
-use crate::route::stream::Transport;
 use crate::router::Entry;
+use crate::router::client_lists::stream_refusal;
 use crate::telemetry::event::Event;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, UpstreamStream};
@@ -97,9 +98,10 @@ fn follow_route(worker: &Worker, entry: &Entry, client: IpAddr) -> Result<Option
     let successor = worker.shared.routes.load().entry(key).cloned().ok_or(Failure::NoUpstream)?;
     let (old, new) = (&entry.route, &successor.route);
     let client = worker.shared.admission.client(client);
-    let is_admitted = new.stream_refusal(Some(client)).is_none()
+    let is_admitted = stream_refusal(new, Some(client)).is_none()
         && ClientRule::all_of(new).iter().all(|rule| rule.refusal(&worker.shared.admission, client).is_none())
-        && (new.terminates_tls(), &new.client_tls) == (old.terminates_tls(), &old.client_tls);
+        && new.terminates_tls() == old.terminates_tls()
+        && new.client_tls.asks_same_as(&old.client_tls);
     if is_admitted { Ok(Some(successor)) } else { Err(Failure::NoUpstream) }
 }
 

@@ -12,6 +12,7 @@ use arc_swap::ArcSwapOption;
 use bytes::{Bytes, BytesMut};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
+use roo_route::{Destination, DestinationHost, Route, Scheme};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -25,9 +26,6 @@ use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::outgoing::{self, Tunnel};
-use crate::route::destination::{Destination, DestinationHost};
-use crate::route::origin::Scheme;
-use crate::route::{Route, RouteDocument};
 use crate::router::Entry;
 use crate::router::target::{RecentHost, Target};
 use crate::upstream::connection::Connection;
@@ -37,7 +35,7 @@ use crate::worker::Worker;
 /// by all workers.
 pub(crate) struct SubrequestClient {
     origin: Arc<str>,
-    route: RouteDocument,
+    route: Route,
     host: HeaderValue,
     /// Built off the worker by the first subrequest, since an `https` destination reads the system's roots from disk.
     entry: OnceCell<Entry>,
@@ -62,7 +60,7 @@ pub(crate) struct Subrequest<'a> {
 impl SubrequestClient {
     /// A client that takes `allow_addresses` and `tls.ca` from the route, and none of its other settings.
     pub(crate) fn new(entry: &Entry, destination: &Destination) -> SubrequestClient {
-        let mut route = RouteDocument::from(Route::from(destination.clone()));
+        let mut route = Route::from(destination.clone());
         route.allow_addresses.clone_from(&entry.route.allow_addresses);
         route.tls.ca.clone_from(&entry.route.tls.ca);
         let host = match destination.host {

@@ -7,7 +7,7 @@ use http::header::HOST;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::codec::{Field, Fields, Kind, line_end, normalized, write_capitalized};
-pub(crate) use crate::route::policy::is_reserved;
+pub(crate) use roo_route::policy::is_reserved;
 
 /// Headers to remove and to add. A removal also covers the name's spellings with another sign for `-`, which many servers
 /// treat as the same header. Edits of [reserved](is_reserved) headers are ignored.

@@ -4,11 +4,11 @@ use std::cell::Cell;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use roo_route::Scheme;
 use rustls_pki_types::CertificateDer;
 
 use crate::codec::proxy_protocol::Ends;
 use crate::codec::{Claim, Fields, Kind, items};
-use crate::route::origin::Scheme;
 
 /// What is known of whoever is at the other end of a client's connection.
 pub(crate) struct Peer {

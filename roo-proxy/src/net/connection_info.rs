@@ -4,9 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use roo_route::Scheme;
 use tokio::time::Instant;
-
-use crate::route::origin::Scheme;
 
 /// The details of a client's connection that are not in its [`Activity`](super::deadline::Activity).
 #[derive(Debug)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use roo_route::Route;
+
 use crate::config::Timeouts;
-use crate::route::Route;
 
 /// For exchanges of one route, or of several that share a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,12 +4,12 @@ use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::AsFd;
 
+use roo_route::Scheme;
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::keepalive;
 use super::stream::UNSENT_BYTES_MAX;
-use crate::route::origin::Scheme;
 
 /// Sockets bound for a proxy, not yet listening to by anybody. Connections queue in the kernel from
 /// the moment of binding.

@@ -3,10 +3,10 @@
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
+use roo_route::Scheme;
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::listener::{BindError, Bound, Listeners};
-use crate::route::origin::Scheme;
 
 /// One socket carries all connections of a worker. The kernel caps this at `net.core.rmem_max` and `wmem_max`.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;

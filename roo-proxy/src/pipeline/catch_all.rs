@@ -1,11 +1,12 @@
 //! Routes a request by the host `*`, after all other ways to serve its host.
 
+use roo_route::Scheme;
+
 use super::node_health;
 use super::routing::{RouteAction, RouteMatch, action_for, check_listener, select_or_redirect};
 use crate::codec::Request;
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
-use crate::route::origin::Scheme;
 use crate::router::target::Target;
 use crate::worker::client::Client;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderName, Response};
+use roo_route::Scheme;
 
 use super::StreamedBody;
 use super::routing::{RouteAction, check_path, failure_reply};
@@ -16,7 +17,6 @@ use crate::message::failure::{Failure, Refusal};
 use crate::message::local_reply::{self, Form};
 use crate::message::request_id::RequestId;
 use crate::net::client_address::ClientAddress;
-use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::target::Target;
 use crate::worker::client::Client;

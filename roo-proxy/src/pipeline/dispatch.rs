@@ -7,11 +7,11 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response, StatusCode};
+use roo_route::Transport;
 
 use super::routing::RouteAction;
 use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
-use crate::route::stream::Transport;
 use crate::router::target::Target;
 use crate::worker::client::Client;
 

@@ -8,10 +8,11 @@ use serde::Serialize;
 
 use super::policies;
 pub(crate) use super::policies::explain_lookup;
+use roo_route::policy::{HealthProbe, duration_text};
+
 use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
 use crate::net::client_address::{ClientAddress, relay_rule};
-use crate::route::policy::{HealthProbe, duration_text};
 use crate::router::Entry;
 use crate::router::admitted_by::AdmittedBy;
 use crate::router::conditions::MatchInput;
@@ -146,7 +147,7 @@ impl<'a> Explainer<'a> {
                 "not private: the request needs neither a login nor a listed address"
             }
             None => return,
-            Some(_) if entry.route.get(crate::fields::keys::CDN_CACHE) => "not private: the route has cdn_cache",
+            Some(_) if *entry.route.cdn_cache => "not private: the route has cdn_cache",
             Some(AdmittedBy::Login) => "private: the request needs a login",
             Some(_) if !has_proxies => "not private: no proxy in front of Roo may pass a visitor's address on",
             Some(AdmittedBy::Address(field)) => {
@@ -171,8 +172,7 @@ impl<'a> Explainer<'a> {
                 true => "a client certificate is optional, and must be valid if there is one",
                 false => "the TLS handshake requires a valid client certificate",
             };
-            let revoked =
-                if self.entry.route.has(crate::fields::keys::CLIENT_CRL) { "; revoked ones are refused" } else { "" };
+            let revoked = if self.entry.route.client_tls.crl.is_some() { "; revoked ones are refused" } else { "" };
             self.effects
                 .insert(0, PolicyEffect { policy: "client_tls".to_owned(), effect: [effect, revoked].concat() });
         }

@@ -18,6 +18,7 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Incoming;
 use hyper::client::conn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use roo_route::Route;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
@@ -30,7 +31,7 @@ use crate::forward::edits::BodyLimit;
 use crate::message::failure::Refusal;
 use crate::message::websocket;
 use crate::router::Entry;
-use crate::{Certificates, Config, Listeners, Proxy, Route, RouteTable, certified_key};
+use crate::{Certificates, Config, Listeners, Proxy, RouteTable, certified_key};
 
 const HOST_NAME: &str = "shop.test";
 const USER: HeaderName = HeaderName::from_static("remote-user");
@@ -253,7 +254,7 @@ async fn with_both_versions(test: impl AsyncFn(Setup)) {
         let route =
             format!(r#"{{"to": ["http://{}", "http://{}"], "source": "policy-test"}}"#, upstreams[0], upstreams[1]);
         let route: Route = route.parse().unwrap();
-        let empty = Route { to: Vec::new(), ..route.clone() };
+        let empty = Route { to: roo_route::To::None, ..route.clone() };
         let routes = [("shop.test:https".parse().unwrap(), route), ("shop.test:1:https".parse().unwrap(), empty)];
         proxy.control().set_routes(RouteTable::new(routes));
         let issued = rcgen::generate_simple_self_signed([HOST_NAME.to_owned()]).unwrap();

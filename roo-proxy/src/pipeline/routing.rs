@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Response, Version};
+use roo_route::{HostName, RequestIdPolicy, Scheme};
 
 use crate::codec::{Framing, Kind, Request};
 use crate::forward::upgrade_wanted;
@@ -15,9 +16,6 @@ use crate::message::local_reply::{self, Form};
 use crate::message::path::has_parent_segment;
 use crate::message::request_id::RequestId;
 use crate::message::websocket::WEBSOCKET;
-use crate::route::RequestIdPolicy;
-use crate::route::host::HostName;
-use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::conditions::MatchInput;
 use crate::router::index::{MISSING_SLASH, UNKNOWN_PATH};

@@ -10,9 +10,8 @@ use tokio::sync::Mutex;
 
 use super::RouteTable;
 use super::rules::Rules;
-use crate::fields::keys;
+use crate::files::directory::blocking;
 use crate::map::Map;
-use crate::route::files::directory::blocking;
 
 /// How long the real paths are used before the links are read again.
 const LIFETIME: Duration = Duration::from_secs(2);
@@ -155,5 +154,5 @@ impl RouteTable {
 }
 
 fn directories(rules: &Rules) -> impl Iterator<Item = String> {
-    rules.iter().flat_map(|rule| rule.entry.route.get(keys::ACCEL_REDIRECT)).map(|(_, directory)| directory)
+    rules.iter().flat_map(|rule| rule.entry.route.accel_redirect.to_vec()).map(|(_, directory)| directory)
 }

@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
+use roo_route::policy::Match;
+use roo_route::{Route, RuleKey};
+
 use super::Entry;
 use super::conditions::{self, MatchInput, PathComparison, client_lists};
 use super::overlap::{Placed, precedes};
 use super::spelling::{below, folded};
-use crate::fields::keys;
-use crate::route::RouteDocument;
-use crate::route::key::RuleKey;
-use crate::route::policy::Match;
 
 /// What tells the admitted visitors of a rule from strangers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +34,9 @@ impl AdmittedBy {
         let settings = entry.route.settings();
         let lists = [
             ("allow_clients", settings.allow_clients.is_some()),
-            ("allow_lists", entry.route.has(keys::ALLOW_LISTS)),
+            ("allow_lists", entry.route.settings().allow_lists.is_some()),
             ("match.clients", settings.matching.iter().any(|it| !client_lists(it, false).is_empty())),
-            ("maintenance.allow_clients", settings.maintenance.iter().any(|it| !it.allow_clients.is_empty())),
+            ("maintenance.allow_clients", settings.maintenance.on().is_some_and(|it| !it.allow_clients.is_empty())),
         ];
         if let Some((field, _)) = lists.into_iter().find(|(_, is_set)| *is_set) {
             return Some(AdmittedBy::Address(field));
@@ -74,7 +73,7 @@ pub(super) struct StrangerRule {
 }
 
 impl StrangerRule {
-    fn of(key: &RuleKey, route: &RouteDocument) -> Option<StrangerRule> {
+    fn of(key: &RuleKey, route: &Route) -> Option<StrangerRule> {
         let conditions = route.settings().matching.as_ref().filter(|it| !client_lists(it, true).is_empty())?;
         let folded_prefix = folded(key.path.without_final_slash());
         (route.is_block() || route.restricts_access())
@@ -82,7 +81,7 @@ impl StrangerRule {
     }
 
     /// For each of `rules`, which are all rules of one origin, the stranger rules that are tried before it.
-    pub(super) fn before_each(rules: &[(&RuleKey, &RouteDocument)]) -> Vec<Vec<Arc<StrangerRule>>> {
+    pub(super) fn before_each(rules: &[(&RuleKey, &Route)]) -> Vec<Vec<Arc<StrangerRule>>> {
         let all = rules.iter().filter_map(|(key, route)| Some((Placed { key, route }, StrangerRule::of(key, route)?)));
         let all: Vec<_> = all.map(|(placed, rule)| (placed, Arc::new(rule))).collect();
 

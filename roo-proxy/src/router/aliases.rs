@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use roo_route::{HostName, HostPattern};
+
 use super::{Entry, RouteTable};
-use crate::fields::keys;
-use crate::route::host::{HostName, HostPattern};
 
 impl RouteTable {
     /// Serves `name` with the rules of `host`, unless an exact or a wildcard route has the name.
@@ -29,9 +29,9 @@ impl RouteTable {
         self.host(host).is_some() || self.streams.has_host(host)
     }
 
-    /// Whether the rule of `host` that has `domains.ask` is [scoped](crate::RouteDocument::is_scoped).
+    /// Whether the rule of `host` that has `domains.ask` is [scoped](roo_route::Route::is_scoped).
     pub fn is_asking_scoped(&self, host: &HostPattern) -> bool {
-        self.asking_entry(host).is_some_and(|entry| entry.route.is_scoped())
+        self.asking_entry(host).is_some_and(|entry| *entry.route.scoped)
     }
 
     /// The host whose HTTPS rules serve `name` as an alias.
@@ -50,8 +50,8 @@ impl RouteTable {
     /// Whether the `domains.ask` of two hosts is the same URL, or the same path of the same destinations.
     pub fn asks_same_endpoint(&self, a: &HostPattern, b: &HostPattern) -> bool {
         let (Some(a), Some(b)) = (self.asking_entry(a), self.asking_entry(b)) else { return false };
-        let ask = a.route.get(keys::DOMAINS_ASK);
-        ask == b.route.get(keys::DOMAINS_ASK)
+        let ask = a.route.settings().domains.ask.as_deref();
+        ask == b.route.settings().domains.ask.as_deref()
             && (a.route.to == b.route.to || ask.is_some_and(|ask| !ask.starts_with('/')))
     }
 
@@ -59,21 +59,16 @@ impl RouteTable {
     pub fn asks_for_same_application(&self, a: &HostPattern, b: &HostPattern) -> bool {
         let application = |host| {
             let route = &self.asking_entry(host)?.route;
-            (!route.is_scoped()).then(|| (&route.to, route.files(), &route.client_tls.ca, route.access()))
+            (!*route.scoped).then(|| (&route.to, &route.client_tls.ca, route.access()))
         };
         let (Some(own), Some(other)) = (application(a), application(b)) else { return false };
-        let is_same = (own.0, own.1, own.2) == (other.0, other.1, other.2);
-        self.asks_same_endpoint(a, b) && is_same && own.3.compare(&other.3) == crate::route::Strictness::Equal
+        let is_same = (own.0, own.1) == (other.0, other.1);
+        self.asks_same_endpoint(a, b) && is_same && own.2.compare(&other.2) == roo_route::Strictness::Equal
     }
 
     /// The `domains.max` of a host, if one of its rules sets it.
     pub fn domains_max(&self, host: &HostPattern) -> Option<u32> {
-        Some(self.host(host)?.setting(keys::DOMAINS_MAX.field())?.route.get(keys::DOMAINS_MAX))
-    }
-
-    /// The `domains.max` of a host, or else its default.
-    pub fn domains_limit(&self, host: &HostPattern) -> u32 {
-        self.domains_max(host).unwrap_or_else(|| keys::DOMAINS_MAX.default_value())
+        self.host(host)?.domains_setting(|domains| domains.max.if_set().copied()).map(|(_, max)| max)
     }
 
     /// The rule of `host` that has `domains.ask`.
@@ -84,7 +79,8 @@ impl RouteTable {
     /// Call it after each change of the rules of `host`.
     pub(super) fn update_asking(&mut self, host: &HostPattern) {
         let routes = self.host(host).filter(|routes| !routes.https.is_empty() && !host.is_any());
-        match routes.and_then(|routes| routes.setting(keys::DOMAINS_ASK.field())).cloned() {
+        let asking = routes.and_then(|routes| routes.domains_setting(|domains| domains.ask.clone()));
+        match asking.map(|(entry, _)| entry.clone()) {
             Some(entry) => self.asking.insert_mut(host.clone(), entry),
             None => drop(self.asking.remove_mut(host)),
         }
@@ -94,8 +90,9 @@ impl RouteTable {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use roo_route::Scheme;
+
     use super::*;
-    use crate::route::origin::Scheme;
 
     #[test]
     fn an_alias_gives_way_to_every_route_and_ends_with_its_host() {

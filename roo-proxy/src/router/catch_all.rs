@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use roo_route::{HostName, Scheme};
+
 use super::RouteTable;
 use super::listener::Listener;
 use super::rules::Rules;
-use crate::route::host::HostName;
-use crate::route::origin::Scheme;
 
 /// The name of the one certificate that clients of `*` get, unless there is a default SNI.
 pub const CATCH_ALL_CERTIFICATE: &str = "unknown-host.invalid";

@@ -4,16 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use roo_route::policy::{Exceptions, Match, Settings};
+use roo_route::{Access, PathPrefix, Route, RuleKey};
+
 use super::Entry;
 use super::conditions::{self, MatchInput, Mismatch, PathComparison};
 use super::exceptions::Lifted;
 use super::rules::Rule;
 use super::spelling::{below, decoded_and_cleaned, folded};
-use crate::fields::keys;
 use crate::message::cookie::cookie;
-use crate::route::key::{PathPrefix, RuleKey};
-use crate::route::policy::{Exceptions, Match, Settings};
-use crate::route::{Access, Route};
 use crate::upstream::balance::{Ring, Share};
 
 /// Rules with the same prefix and conditions.
@@ -131,13 +130,14 @@ impl Choice {
             .collect();
 
         let prefix = rules[0].key().path.clone();
-        let responding = || rules.iter().map(|rule| &rule.entry.route).filter(|route| route.has(keys::RESPOND_STATUS));
+        let responding =
+            || rules.iter().map(|rule| &rule.entry.route).filter(|route| route.settings().respond.is_some());
         Choice {
             folded_prefix: folded(prefix.without_final_slash()),
             prefix,
             restricts_access: accesses.iter().any(Access::is_restricted),
             has_limits: accesses.iter().any(Access::has_limits),
-            denies: responding().any(|route| route.get(keys::RESPOND_STATUS).as_u16() >= 400),
+            denies: responding().any(Route::is_block),
             replies: responding().next().is_some() || rules.iter().any(|rule| !rule.settings().redirects.is_empty()),
             has_cors: rules.iter().all(|rule| rule.settings().cors.is_some()),
             cleans_paths: rules[0].entry.cleans_paths,
@@ -249,7 +249,7 @@ impl Choice {
             .members
             .iter()
             .map(|member| member.entry.route.settings())
-            .any(|own| own.sticky.is_some() || own.hash_by.is_some());
+            .any(|own| own.sticky.is_on() || own.hash_by.is_some());
         let place = match has_sessions.then(facts.client).flatten() {
             Some(client) => self.place_of(client.ip),
             None => self.ring.turn(shares(&self.members), turn),

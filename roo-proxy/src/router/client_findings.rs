@@ -1,11 +1,10 @@
 //! Reports rules whose client lists together admit nobody.
 
 use ipnet::IpNet;
+use roo_route::policy::Settings;
 
 use super::rules::Rule;
 use super::{Entry, RouteTable, RuleFinding};
-use crate::fields::keys;
-use crate::route::policy::Settings;
 
 impl RouteTable {
     /// One finding for each policy whose lists take part. An empty `allow_clients` admits nobody on purpose.
@@ -39,7 +38,7 @@ fn admits_somebody(version: &Entry, written: &Entry) -> bool {
             networks.any(|network| allowed.is_none_or(|it| it.contains(&network) || network.contains(it)))
         })
     };
-    if version.route.get(keys::ALLOW_COUNTRIES).is_some_and(|countries| countries.is_empty()) {
+    if version.route.settings().allow_countries.as_ref().is_some_and(|countries| countries.is_empty()) {
         return false;
     }
     let Some(allowed) = allow_clients else { return is_excepted(None) };

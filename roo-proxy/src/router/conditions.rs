@@ -5,12 +5,13 @@ use std::fmt;
 use std::net::IpAddr;
 
 use percent_encoding::percent_decode;
+use roo_route::policy::{Exceptions, Match, ValueMatch};
 
 use super::spelling::{TargetScan, below, folded};
 use crate::codec::{Request, items};
 use crate::message::cors::preflight_method;
 use crate::net::client_address::{ClientAddress, Grant, relay_rule};
-use crate::route::policy::{Exceptions, Match, ValueMatch};
+use crate::router::client_lists::excepts_client;
 
 /// The parts of a request that the conditions of a rule can test.
 #[derive(Clone, Copy)]
@@ -39,12 +40,12 @@ impl<'a> MatchInput<'a> {
     }
 
     pub(crate) fn is_excepted_by(&self, exceptions: &Exceptions) -> bool {
-        exceptions.has_path(&self.target.canonical()) || exceptions.has_client(self.client)
+        exceptions.has_path(&self.target.canonical()) || excepts_client(exceptions, self.client)
     }
 
     /// Whether another client would get the policy for the same path.
     pub(crate) fn is_excepted_by_client_only(&self, exceptions: &Exceptions) -> bool {
-        !exceptions.has_path(&self.target.canonical()) && exceptions.has_client(self.client)
+        !exceptions.has_path(&self.target.canonical()) && excepts_client(exceptions, self.client)
     }
 
     /// For a CORS preflight, the request that it asks about.

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use roo_route::SERVICE_SUFFIX;
 
 use super::Entry;
 use crate::map;
-use crate::route::destination::SERVICE_SUFFIX;
 
 /// The dispatch listener's address and routes.
 pub(crate) struct Dispatch {

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
+use roo_route::policy::Exceptions;
+use roo_route::{HostPattern, PathPrefix, Route, RuleKey};
+
 use super::admitted_by::StrangerRule;
 use super::client_counts::ClientCounts;
 use super::exceptions::{Derived, Lifted};
@@ -12,11 +15,6 @@ use super::identity::identity_headers;
 use super::inheritance::Inheritance;
 use super::log_once::LogOnce;
 use super::metrics::RouteMeasures;
-use crate::fields::keys;
-use crate::route::host::HostPattern;
-use crate::route::key::{PathPrefix, RuleKey};
-use crate::route::policy::Exceptions;
-use crate::route::{Route, RouteDocument};
 use crate::tls::Asked;
 use crate::upstream::affinity::{STICKY_PREFIX, stable_hash};
 use crate::upstream::options::Options;
@@ -29,7 +27,7 @@ pub(crate) struct Entry {
     /// The text of the rule's key: the `route` label of metrics.
     pub(crate) origin: Arc<str>,
     /// The route as it is served: with its named policies, and with the settings of its origin.
-    pub(crate) route: RouteDocument,
+    pub(crate) route: Route,
     /// Shared with the rules that are derived from it.
     pub(crate) upstreams: Arc<Upstreams>,
     /// The same route with the destinations of `standby` as its upstreams. Only forwarding and probes use that entry.
@@ -73,7 +71,7 @@ pub(super) struct Neighbours {
 
 impl Entry {
     /// `previous` is the rule's entry before an edit.
-    pub(super) fn new(key: &RuleKey, route: RouteDocument, previous: Option<&Arc<Entry>>) -> Entry {
+    pub(super) fn new(key: &RuleKey, route: Route, previous: Option<&Arc<Entry>>) -> Entry {
         let mut entry = Entry { key: Some(key.clone()), ..Entry::named(key.to_string().into(), route) };
         if let Some(previous) = previous {
             entry.upstreams_mut().inherit(&previous.upstreams);
@@ -98,8 +96,8 @@ impl Entry {
     }
 
     /// The health check of this entry's instances. A standby may be exempt from that of its route.
-    pub(crate) fn health_check(&self) -> Option<&crate::route::policy::Health> {
-        self.route.settings().health.as_ref().filter(|_| self.upstreams.is_checked)
+    pub(crate) fn health_check(&self) -> Option<&roo_route::policy::Health> {
+        self.route.settings().health.as_deref().filter(|_| self.upstreams.is_checked)
     }
 
     /// The entry that has this destination of the route: this entry, or its standby.
@@ -126,7 +124,7 @@ impl Entry {
 
     /// Call it last: the derived rules copy from this one.
     pub(super) fn with_derived(self, (lifted, derived): (Lifted, Derived)) -> Entry {
-        let derive = |(lifted, route): (Lifted, RouteDocument)| {
+        let derive = |(lifted, route): (Lifted, Route)| {
             // The application trusts the identity headers of the login, so a client without it must not set them.
             let own = identity_headers(&route);
             let all = identity_headers(&self.route).into_iter().chain(self.foreign_identity.iter().cloned());
@@ -168,7 +166,7 @@ impl Entry {
     }
 
     /// An entry in no table and without metrics, for requests that a policy makes itself.
-    pub(crate) fn for_subrequests(origin: Arc<str>, route: impl Into<RouteDocument>) -> Entry {
+    pub(crate) fn for_subrequests(origin: Arc<str>, route: impl Into<Route>) -> Entry {
         let mut entry = Entry { measures: RouteMeasures::none().into(), ..Entry::named(origin, route.into()) };
         // Policies have their own fallbacks and short timeouts.
         entry.upstreams_mut().options.waits_for_restart = false;
@@ -180,18 +178,13 @@ impl Entry {
         Entry { key: Some(key), ..Entry::named(origin, route.into()) }
     }
 
-    fn named(origin: Arc<str>, route: RouteDocument) -> Entry {
+    fn named(origin: Arc<str>, route: Route) -> Entry {
         let upstreams = Upstreams::new(&route, origin.clone()).with_options(Options::of(&route));
         let asked = Asked::new(&route);
         Entry::with_shared(origin, route, Arc::new(upstreams), asked)
     }
 
-    fn with_shared(
-        origin: Arc<str>,
-        route: RouteDocument,
-        upstreams: Arc<Upstreams>,
-        asked: Option<Arc<Asked>>,
-    ) -> Entry {
+    fn with_shared(origin: Arc<str>, route: Route, upstreams: Arc<Upstreams>, asked: Option<Arc<Asked>>) -> Entry {
         static ID: AtomicU64 = AtomicU64::new(1);
         Entry {
             id: ID.fetch_add(1, Ordering::Relaxed),
@@ -199,8 +192,8 @@ impl Entry {
             standby: None,
             origin,
             asked,
-            cleans_paths: route.get(keys::CLEAN_PATHS),
-            stripped: route.get(keys::STRIP_PREFIX_PATH),
+            cleans_paths: *route.clean_paths,
+            stripped: route.settings().strip_prefix.on().and_then(|strip| strip.path.clone()),
             route,
             waiters: AtomicUsize::new(0),
             policies: OnceLock::new(),
@@ -226,14 +219,14 @@ impl Entry {
     /// The prefix that `strip_prefix` removes: that of its key, or the start of it. `None` without `strip_prefix`.
     #[inline]
     pub(crate) fn stripped_prefix(&self) -> Option<&PathPrefix> {
-        self.route.settings().strip_prefix.as_ref()?;
+        self.route.settings().strip_prefix.on()?;
         Some(self.stripped.as_ref().unwrap_or_else(|| self.prefix()))
     }
 
     /// The name of its sticky cookie, if it has one. By default, rules that share a host do not overwrite each other's.
     pub(crate) fn sticky_cookie(&self) -> Option<String> {
         let default = || format!("{STICKY_PREFIX}{:08x}", stable_hash(self.origin.as_bytes()) >> 32);
-        Some(self.route.settings().sticky.as_ref()?.cookie.clone().unwrap_or_else(default))
+        Some(self.route.settings().sticky.on()?.cookie.clone().unwrap_or_else(default))
     }
 
     /// The route's metric handles, registered by its first request: most of many routes are quiet.

@@ -9,17 +9,17 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use roo_route::policy::{Exception, Exceptions, PolicyName};
+use roo_route::{Route, RuleKey};
+
 use super::RouteTable;
 use super::policies::NamedPolicies;
-use crate::route::RouteDocument;
-use crate::route::key::RuleKey;
-use crate::route::policy::{Exception, Exceptions, PolicyName};
 
 /// The policies that a version of a rule lacks, each with its exceptions for that rule.
 pub(crate) type Lifted = Vec<Arc<Exceptions>>;
 
 /// The other versions of a rule. Those that lack the most policies come first.
-pub(super) type Derived = Vec<(Lifted, RouteDocument)>;
+pub(super) type Derived = Vec<(Lifted, Route)>;
 
 /// Some of a rule's policies, by their places in the list of its exceptions.
 type PolicySet = BTreeSet<usize>;
@@ -113,7 +113,7 @@ impl RouteTable {
 
     /// As [`RouteTable::document`], for the requests of one of the [exceptions](RouteTable::exceptions) of this or another
     /// table.
-    pub fn document_for(&self, key: &RuleKey, item: &Exception) -> Option<&RouteDocument> {
+    pub fn document_for(&self, key: &RuleKey, item: &Exception) -> Option<&Route> {
         let entry = self.entry(key)?;
         let is_lifted = |own: &Arc<Exceptions>| own.contains(item) || entry.lifted.contains(own);
         let mut weaker = entry.derived.iter().filter(|derived| derived.lifted.len() > entry.lifted.len());

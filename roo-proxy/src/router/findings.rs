@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use roo_route::policy::PolicyName;
+use roo_route::{HostPattern, RuleKey};
+
 use super::rules::Rules;
 use super::{HostRoutes, RouteTable};
-use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
-use crate::route::policy::PolicyName;
 
 /// A rule that may be more open, or more closed, than intended.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

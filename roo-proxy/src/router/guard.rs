@@ -11,15 +11,14 @@
 mod except;
 mod scope;
 
+use roo_route::{Access, Destination};
+
 use super::Entry;
 use super::choice::{Choice, Member};
 use super::conditions::{MatchInput, PathComparison, tests_path};
 use super::index::Index;
 use super::rewrite::{public_path, rewritten};
 use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
-use crate::fields::keys;
-use crate::route::Access;
-use crate::route::destination::Destination;
 
 /// How another path leads to the resource of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -121,7 +120,7 @@ impl GuardCheck<'_> {
     /// - Admitted: `/app/data` on a rule for that path.
     fn by_removed_prefix(&self, target: TargetScan<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
         let settings = self.entry.route.settings();
-        let removes_prefix = settings.strip_prefix.is_some() || self.only_removes_prefix(target.path);
+        let removes_prefix = settings.strip_prefix.is_on() || self.only_removes_prefix(target.path);
         if !removes_prefix || self.names_requested_path() {
             return None;
         }
@@ -227,7 +226,7 @@ impl GuardCheck<'_> {
         }
 
         let prefix = self.entry.stripped_prefix().unwrap_or(self.entry.prefix()).as_str();
-        let strips = settings.strip_prefix.is_some();
+        let strips = settings.strip_prefix.is_on();
         prefix.rmatch_indices('/').take(if strips { 1 } else { usize::MAX }).find_map(|(end, _)| {
             let mount = &prefix[..end];
             let public = [mount, target.path, target.query].concat();
@@ -263,7 +262,7 @@ impl GuardCheck<'_> {
     /// - Admitted: `/wiki/Maintenance`, rewritten to the hidden `/index.php`.
     fn is_in_front_script(&self, changed: &str) -> bool {
         let route = &self.entry.route;
-        route.is_fastcgi() && below(&changed[1..], &route.get(keys::FASTCGI_INDEX)).is_some()
+        route.is_fastcgi() && below(&changed[1..], &route.settings().fastcgi.index.as_str()).is_some()
     }
 
     /// A rule may point into `other` on purpose: by its prefix or, if it is only for some paths, by the text of a rewrite.

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use http::HeaderName;
+use roo_route::Route;
+use roo_route::policy::placeholders::{Piece, pieces};
 
 use super::HostRoutes;
 use crate::codec::{Claim, Field, Kind};
-use crate::fields::keys;
-use crate::route::RouteDocument;
-use crate::route::policy::placeholders::{Piece, pieces};
 
 /// The subject, address, groups and name of a user of `auth.oidc`.
 pub(crate) const OIDC_HEADERS: [&str; 4] =
@@ -55,12 +54,12 @@ impl HostRoutes {
         // A closed rule has them only as it was written.
         // A rule whose whole path is excepted has them only in its other versions.
         let routes = rules.flat_map(|rule| rule.entry.versions().map(|version| &version.route).chain([rule.written()]));
-        let routes: Vec<&RouteDocument> = routes.collect();
-        let has_forward_auth = routes.iter().any(|route| !route.auth_services().is_empty());
+        let routes: Vec<&Route> = routes.collect();
+        let has_forward_auth = routes.iter().any(|route| route.auth_services().next().is_some());
         let mut all: Vec<_> = routes.into_iter().flat_map(identity_headers).collect();
         all.sort_by(|a, b| a.as_str().cmp(b.as_str()));
         all.dedup();
-        let foreign = |route: &RouteDocument| {
+        let foreign = |route: &Route| {
             let own = identity_headers(route);
             let well_known = FORWARD_AUTH_HEADERS.into_iter().filter(|_| has_forward_auth).map(HeaderName::from_static);
             let unlisted = well_known.filter(|name| !all.contains(name) && !sets(route, name));
@@ -77,19 +76,19 @@ impl HostRoutes {
 }
 
 /// A route passes on the header of a login proxy in front of Roo by setting it to `{header.NAME}`.
-fn sets(route: &RouteDocument, name: &HeaderName) -> bool {
+fn sets(route: &Route, name: &HeaderName) -> bool {
     route.settings().headers.iter().flat_map(|headers| &headers.request.set).any(|(own, _)| own == name)
 }
 
-pub(super) fn identity_headers(route: &RouteDocument) -> Vec<HeaderName> {
+pub(super) fn identity_headers(route: &Route) -> Vec<HeaderName> {
     let (settings, mut names) = (route.settings(), Vec::new());
-    if let Some(oidc) = route.get(keys::OIDC) {
+    if let Some(oidc) = route.settings().oidc() {
         names.extend(OIDC_HEADERS.map(HeaderName::from_static));
-        names.extend(oidc.claims_to_headers.into_iter().map(|(_, name)| name));
+        names.extend(oidc.claims_to_headers.iter().map(|(_, name)| name.clone()));
     }
     if let Some(auth) = &settings.auth {
         names.extend(auth.jwt.iter().flat_map(|jwt| &jwt.claims_to_headers).map(|(_, name)| name.clone()));
-        names.extend(route.auth_services().into_iter().flat_map(|service| service.copy_headers));
+        names.extend(auth.services().flat_map(|service| service.copy_headers.clone()));
     }
     for (name, value) in settings.headers.iter().flat_map(|headers| &headers.request.set) {
         names.extend(pieces(value).filter(|pieces| pieces.contains(&Piece::User)).map(|_| name.clone()));

@@ -14,15 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use roo_route::{HostPattern, Protection, Route, RuleKey, is_from_labels};
+
 use super::choice::shares_requests;
 use super::overlap::{Placed, have_disjoint_paths, is_twin, precedes};
 use super::policies::NamedPolicies;
 use super::rules::Rules;
 use super::{Entry, RouteTable, RuleFinding};
-use crate::fields::keys;
-use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
-use crate::route::{Protection, RouteDocument, is_from_labels};
 
 /// What a rule has from a protected rule whose requests it takes. As text, it continues a sentence that starts with the rule.
 #[derive(Clone, PartialEq, Eq)]
@@ -75,12 +73,12 @@ impl Inheritance {
     }
 
     /// The `written` route as it is served, before its policies are merged in. `None` if that is the same.
-    pub(super) fn applied_to(&self, written: &RouteDocument) -> Option<RouteDocument> {
+    pub(super) fn applied_to(&self, written: &Route) -> Option<Route> {
         match &self.kept {
             _ if self.effect == InheritanceEffect::Deferred => None,
             // A rule that redirects has the protection too, so that another rule does not serve `//admin` in its place.
             Some(kept) if self.is_protected() => Some(kept.added_to(written)),
-            _ => Some(written.to_closed_document(format!("it {self}; {}", self.opt_out()))),
+            _ => Some(written.to_closed(format!("it {self}; {}", self.opt_out()))),
         }
     }
 
@@ -111,18 +109,18 @@ impl fmt::Display for Inheritance {
 /// What one rule restricts by itself and by the policies that it names.
 struct Own<'a> {
     key: &'a RuleKey,
-    written: &'a RouteDocument,
+    written: &'a Route,
     /// `None` if the rule is closed and may be protected.
     protection: Option<Protection>,
     may_inherit: bool,
 }
 
 impl<'a> Own<'a> {
-    fn of(key: &'a RuleKey, written: &'a RouteDocument, policies: &NamedPolicies) -> Own<'a> {
+    fn of(key: &'a RuleKey, written: &'a Route, policies: &NamedPolicies) -> Own<'a> {
         match policies.own_document(key, written) {
             Ok(merged) => {
                 let is_public = merged.settings().auth.is_some() && merged.access().is_public();
-                let may_inherit = merged.forwards() && !is_public && !written.get(keys::NO_INHERIT);
+                let may_inherit = merged.forwards() && !is_public && !*written.no_inherit;
                 Own { key, written, protection: Some(Protection::of(&merged)), may_inherit }
             }
             Err(_) => {
@@ -172,7 +170,7 @@ struct OriginRules<'a> {
 /// The inheritance of each of `rules`, which are all rules of one origin. `https` has the host's HTTPS origins, if that
 /// origin is for HTTP. Empty if no rule can have one.
 pub(super) fn of_rules<'a>(
-    rules: &[(&'a RuleKey, &'a RouteDocument)],
+    rules: &[(&'a RuleKey, &'a Route)],
     https: &'a [Arc<Rules>],
     policies: &'a NamedPolicies,
 ) -> Vec<Option<Inheritance>> {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use roo_route::{HostName, Scheme};
+
 use super::RouteTable;
 use super::rules::Rules;
-use crate::route::host::HostName;
-use crate::route::origin::Scheme;
 
 /// The kind of socket that accepted a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ mod catch_all;
 pub(crate) mod choice;
 pub(crate) mod client_counts;
 mod client_findings;
-mod client_lists;
+pub(crate) mod client_lists;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;
@@ -40,11 +40,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use roo_route::{Access, HostName, HostPattern, Origin, Route, RuleKey, Scheme};
+
 use crate::map::{Shared, shared};
-use crate::route::host::{HostName, HostPattern};
-use crate::route::key::RuleKey;
-use crate::route::origin::{Origin, Scheme};
-use crate::route::{Access, Route, RouteDocument};
 use accel_directories::AccelDirectories;
 pub(crate) use accel_directories::DownloadPaths;
 pub use catch_all::CATCH_ALL_CERTIFICATE;
@@ -131,11 +129,6 @@ impl RouteTable {
 
     /// As [`RouteTable::set`], for any rule. Its named policies are merged in; if that fails, the rule is closed.
     pub fn set_rule(&mut self, key: &RuleKey, route: Route) {
-        self.set_document(key, route.into());
-    }
-
-    /// As [`RouteTable::set_rule`], with the fields that a [`Route`] cannot hold.
-    pub fn set_document(&mut self, key: &RuleKey, route: RouteDocument) {
         self.change_rules([(key.clone(), Some(route))]);
     }
 
@@ -146,7 +139,7 @@ impl RouteTable {
 
     /// Sets each rule to its route, or removes it for `None`; the last change of a key wins. A change rebuilds all rules of
     /// its origin, and consecutive changes of one origin share that work.
-    pub fn change_rules(&mut self, changes: impl IntoIterator<Item = (RuleKey, Option<RouteDocument>)>) {
+    pub fn change_rules(&mut self, changes: impl IntoIterator<Item = (RuleKey, Option<Route>)>) {
         let mut changes = changes.into_iter().peekable();
         while let Some((key, route)) = changes.next() {
             if key.transport.is_some() {
@@ -164,11 +157,6 @@ impl RouteTable {
 
     /// A rule as it is served: with its named policies merged in, or closed with the reason.
     pub fn rule(&self, key: &RuleKey) -> Option<&Route> {
-        self.document(key).map(|document| &**document)
-    }
-
-    /// As [`RouteTable::rule`], with the fields that a [`Route`] cannot hold.
-    pub fn document(&self, key: &RuleKey) -> Option<&RouteDocument> {
         self.entry(key).map(|entry| &entry.route)
     }
 
@@ -582,7 +570,7 @@ mod tests {
             assert_eq!(id(&before, host, port, scheme) == id(&after, host, port, scheme), is_kept, "{host}");
         }
         assert_eq!(
-            *after.find(&"a.example".parse().unwrap(), None, Scheme::Http).unwrap().route,
+            after.find(&"a.example".parse().unwrap(), None, Scheme::Http).unwrap().route,
             "http://b".parse().unwrap()
         );
         assert_eq!(after.len(), 5);
@@ -627,7 +615,7 @@ mod tests {
         after.remove(&"b.example:https".parse().unwrap());
         let destination = |table: &RouteTable, host: &str| {
             let entry = table.find(&host.parse().unwrap(), None, Scheme::Https)?;
-            Some(entry.route.to[0].destination.to_string())
+            Some(entry.route.to.upstreams()[0].destination.to_string())
         };
         assert_eq!(destination(&before, "a.example").as_deref(), Some("http://a"));
         assert_eq!(destination(&after, "a.example").as_deref(), Some("http://c"));
@@ -661,7 +649,7 @@ mod tests {
                 let origin: Origin = origin.parse().unwrap();
                 let routes = table.host(&origin.host);
                 let entry = routes.and_then(|routes| routes.scheme(origin.scheme).own(port_of(&origin)));
-                let to = entry.map(|rules| rules.first().route.to[0].destination.to_string());
+                let to = entry.map(|rules| rules.first().route.to.upstreams()[0].destination.to_string());
                 prop_assert_eq!(to, model.get(&index).map(|to| format!("http://to{to}")));
             }
         }

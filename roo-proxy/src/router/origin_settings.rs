@@ -6,17 +6,17 @@
 
 use std::sync::Arc;
 
+use roo_route::policy::Domains;
+use roo_route::{CertificateIssuer, HostPattern, RuleKey};
+
 use super::rules::Rules;
 use super::{Entry, HostRoutes, RouteTable};
-use crate::fields::{Field, keys};
-use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
 
 impl RouteTable {
     /// The `certificate_issuer` of a host. All its ports share one certificate, so the origin without a port comes first.
-    pub fn certificate_issuer(&self, host: &HostPattern) -> Option<String> {
+    pub fn certificate_issuer(&self, host: &HostPattern) -> Option<CertificateIssuer> {
         let https = self.host(host).into_iter().flat_map(|routes| routes.https.rules());
-        https.chain(self.streams.of_host(host)).find_map(|rules| rules.first().route.get(keys::CERTIFICATE_ISSUER))
+        https.chain(self.streams.of_host(host)).find_map(|rules| rules.first().route.certificate_issuer)
     }
 
     /// The entry that stands for the origin of this rule in handshakes, also if the rule itself is gone.
@@ -27,11 +27,10 @@ impl RouteTable {
 }
 
 impl HostRoutes {
-    /// The rule whose value of a [`PerOrigin::Host`](crate::fields::PerOrigin::Host) field counts.
-    /// The root rule of HTTPS comes first.
-    pub(super) fn setting(&self, field: &Field) -> Option<&Arc<Entry>> {
+    /// The rule whose value of a field under `domains` holds for the host, with that value. The root rule of HTTPS comes first.
+    pub(super) fn domains_setting<T>(&self, value: impl Fn(&Domains) -> Option<T>) -> Option<(&Arc<Entry>, T)> {
         let mut entries = self.origins().flat_map(|rules| rules.iter().map(|rule| &rule.entry));
-        entries.find(|entry| entry.route.value_of(field).is_some())
+        entries.find_map(|entry| Some((entry, value(&entry.route.settings().domains)?)))
     }
 
     pub(super) fn origins(&self) -> impl Iterator<Item = &Arc<Rules>> {

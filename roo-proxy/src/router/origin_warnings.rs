@@ -1,10 +1,10 @@
 //! Reports settings of an origin or host that do not work as they are written.
 
+use roo_route::policy::Domains;
+use roo_route::{HostPattern, RuleKey};
+
 use super::rules::{Rule, Rules};
 use super::{HostRoutes, RouteTable, RuleFinding, RuleWarning};
-use crate::fields::{self, Field, PerOrigin};
-use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
 use crate::trust::Validity;
 
 impl RouteTable {
@@ -50,15 +50,16 @@ fn revocation_lists(rules: &Rules) -> Vec<RuleFinding> {
 }
 
 fn overridden(routes: &HostRoutes) -> Vec<RuleFinding> {
-    let mut warnings = Vec::new();
-    let of_host = fields::root().children().filter(|field| field.per_origin() == Some(PerOrigin::Host));
-    for field in of_host.flat_map(Field::children) {
-        let Some(first) = routes.setting(field) else { continue };
-        let differs =
-            |rule: &&Rule| rule.entry.route.value_of(field).is_some_and(|own| Some(own) != first.route.value_of(field));
-        let problem = format!("sets {}, but the value of {} holds for the whole host", field.path(), first.origin);
-        let rules = routes.origins().flat_map(|rules| rules.iter());
-        warnings.extend(rules.filter(differs).map(|rule| RuleFinding::new(rule.key(), &problem, "remove one")));
-    }
+    let mut warnings = differing(routes, "domains.ask", |domains| domains.ask.clone());
+    warnings.extend(differing(routes, "domains.max", |domains| domains.max.if_set().copied()));
     warnings
+}
+
+/// A warning for each rule that sets the field `path` to another value than the one that holds for the host.
+fn differing<T: PartialEq>(routes: &HostRoutes, path: &str, value: fn(&Domains) -> Option<T>) -> Vec<RuleFinding> {
+    let Some((first, holding)) = routes.domains_setting(value) else { return Vec::new() };
+    let differs = |rule: &&Rule| value(&rule.settings().domains).is_some_and(|own| own != holding);
+    let problem = format!("sets {path}, but the value of {} holds for the whole host", first.origin);
+    let rules = routes.origins().flat_map(|rules| rules.iter());
+    rules.filter(differs).map(|rule| RuleFinding::new(rule.key(), &problem, "remove one")).collect()
 }

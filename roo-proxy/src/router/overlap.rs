@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
+use roo_route::{Route, RuleKey, RuleName};
+
 use super::choice::shares_requests;
 use super::rules::Rule;
-use crate::route::Route;
-use crate::route::key::{RuleKey, RuleName};
 
 /// The parts of a rule that give it its place among the rules of its origin.
 #[derive(Clone, Copy)]

@@ -3,16 +3,13 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use roo_route::policy::{NamedPolicy, PolicyHosts, PolicyName};
+use roo_route::{Access, HostName, HostPattern, Route, RuleKey, Scheme, Transport};
+
 use super::RouteTable;
 use super::exceptions::Lifted;
 use super::rules::{Rule, Rules};
 use crate::map::{Shared, shared};
-use crate::route::host::{HostName, HostPattern};
-use crate::route::key::RuleKey;
-use crate::route::origin::Scheme;
-use crate::route::policy::{NamedPolicy, PolicyHosts, PolicyName};
-use crate::route::stream::Transport;
-use crate::route::{Access, RouteDocument};
 
 #[derive(Clone)]
 pub(super) struct NamedPolicies {
@@ -51,7 +48,7 @@ impl NamedPolicies {
 
     /// The route with the policies that it names and then those of its host, apart from the `lifted` ones, or closed if they
     /// cannot be merged. `None` if there are none.
-    pub(super) fn merged(&self, key: &RuleKey, route: &RouteDocument, lifted: &Lifted) -> Option<RouteDocument> {
+    pub(super) fn merged(&self, key: &RuleKey, route: &Route, lifted: &Lifted) -> Option<Route> {
         let is_lifted = |name: &PolicyName| lifted.iter().any(|own| own.policy == *name);
         let mut covering = self.of_host(key);
         if route.settings().policies.is_empty() && covering.is_empty() {
@@ -63,7 +60,7 @@ impl NamedPolicies {
         if !own.settings().policies.is_empty() && own.settings().stream.is_none() {
             own.settings_mut().policies.retain(|name| !is_lifted(name) && covering.iter().all(|(it, _)| *it != name));
         }
-        Some(self.merge(&own, &covering).unwrap_or_else(|reason| route.to_closed_document(reason)))
+        Some(self.merge(&own, &covering).unwrap_or_else(|reason| route.to_closed(reason)))
     }
 
     /// What a rule restricts without the policies of its host.
@@ -72,7 +69,7 @@ impl NamedPolicies {
     }
 
     /// A route with the policies that it names, apart from those of its host. The error is why the route is closed.
-    pub(super) fn own_document(&self, key: &RuleKey, written: &RouteDocument) -> Result<RouteDocument, String> {
+    pub(super) fn own_document(&self, key: &RuleKey, written: &Route) -> Result<Route, String> {
         let mut own = written.clone();
         if !own.settings().policies.is_empty() {
             let covering = self.of_host(key);
@@ -82,12 +79,12 @@ impl NamedPolicies {
     }
 
     /// What a route restricts for a request that every `except` of its policies has.
-    pub(super) fn weakest_access(&self, key: &RuleKey, written: &RouteDocument) -> Access {
+    pub(super) fn weakest_access(&self, key: &RuleKey, written: &Route) -> Access {
         let lifted = self.exceptions_for(key, &written.settings().policies);
         self.merged(key, written, &lifted).as_ref().unwrap_or(written).access()
     }
 
-    fn merge(&self, own: &RouteDocument, covering: &[Covering<'_>]) -> Result<RouteDocument, String> {
+    fn merge(&self, own: &Route, covering: &[Covering<'_>]) -> Result<Route, String> {
         let named = own.with_policies(|name| self.all.get(name)).map_err(|error| error.to_string())?;
         match &named.settings().closed {
             Some(reason) => Err(format!("a policy that it names cannot be read: {reason}")),
@@ -203,7 +200,7 @@ impl RouteTable {
     /// # Errors
     ///
     /// Why the rule would be closed.
-    pub fn with_host_policies(&self, key: &RuleKey, route: &RouteDocument) -> Result<RouteDocument, String> {
+    pub fn with_host_policies(&self, key: &RuleKey, route: &Route) -> Result<Route, String> {
         route.with_host_policies(&self.policies.covering(key))
     }
 

@@ -1,10 +1,11 @@
 //! Reports where a policy with `hosts` does not do what it says.
 
+use roo_route::policy::{Exception, Match, PolicyName};
+use roo_route::{HostName, HostPattern, WildcardDepth};
+
 use super::policies::HostPolicy;
 use super::rules::{Rule, Rules};
 use super::{RouteTable, RuleFinding};
-use crate::route::host::{HostName, HostPattern, WildcardDepth};
-use crate::route::policy::{Exception, Match, PolicyName};
 
 /// For one policy.
 const DOMAINS_NAMED_MAX: usize = 10;

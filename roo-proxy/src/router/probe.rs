@@ -1,17 +1,15 @@
 //! Asks the rules of an origin about a path, for warnings.
 
 use http::Version;
+use roo_route::{Origin, Route, RuleKey};
 
 use super::conditions::MatchInput;
 use super::{Entry, RouteTable};
 use crate::codec::{Fields, Framing, Request};
-use crate::route::RouteDocument;
-use crate::route::key::RuleKey;
-use crate::route::origin::Origin;
 
 impl RouteTable {
     /// The rule that takes a `GET` of `path` without headers, as it is served. `None` if routing refuses the request.
-    pub fn rule_for_path(&self, origin: &Origin, path: &str) -> Option<(&RuleKey, &RouteDocument)> {
+    pub fn rule_for_path(&self, origin: &Origin, path: &str) -> Option<(&RuleKey, &Route)> {
         let entry = self.entry_for_path(origin, path)?;
         Some((entry.key.as_ref()?, &entry.route))
     }

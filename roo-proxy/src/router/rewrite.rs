@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use regex::bytes::Captures;
 use regex_automata::util::interpolate;
+use roo_route::Scheme;
+use roo_route::policy::{Redirect, Rewrite};
 
 use super::Entry;
 use super::index::AMBIGUOUS_PATH;
 use super::spelling::{TargetScan, below, cleaned, decoded_and_cleaned, merged};
 use crate::message::failure::Failure;
 use crate::message::path::has_parent_segment;
-use crate::route::origin::Scheme;
-use crate::route::policy::{Redirect, Rewrite};
 
 /// Rewrites can multiply the length of a path.
 const PATH_BYTES_MAX: usize = 64 * 1024;

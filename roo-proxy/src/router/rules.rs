@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
+use roo_route::policy::{PolicyName, Settings};
+use roo_route::{Access, Origin, OriginSettings, Route, RuleKey};
 
 use super::admitted_by::StrangerRule;
 use super::entry::Neighbours;
@@ -12,14 +14,9 @@ use super::exceptions::Lifted;
 use super::index::Index;
 use super::policies::NamedPolicies;
 use super::{Entry, inheritance};
-use crate::route::key::RuleKey;
-use crate::route::origin::Origin;
-use crate::route::origin_settings::OriginSettings;
-use crate::route::policy::{PolicyName, Settings};
-use crate::route::{Access, RouteDocument};
 
 /// New routes for rules of one origin. `None` removes the rule.
-pub(super) type Changes = BTreeMap<RuleKey, Option<RouteDocument>>;
+pub(super) type Changes = BTreeMap<RuleKey, Option<Route>>;
 
 /// All rules of one origin. Immutable, and never empty.
 pub(crate) struct Rules {
@@ -35,7 +32,7 @@ pub(crate) struct Rules {
 pub(crate) struct Rule {
     pub(crate) entry: Arc<Entry>,
     /// The route as it was set, if it is served differently.
-    written: Option<Arc<RouteDocument>>,
+    written: Option<Arc<Route>>,
 }
 
 impl Rule {
@@ -53,7 +50,7 @@ impl Rule {
         Rule { entry: self.entry.derived.get(place).unwrap_or(&self.entry).clone(), written: None }
     }
 
-    pub(super) fn written(&self) -> &RouteDocument {
+    pub(super) fn written(&self) -> &Route {
         self.written.as_deref().unwrap_or(&self.entry.route)
     }
 }
@@ -61,7 +58,7 @@ impl Rule {
 /// A rule to serve, and its previous version.
 struct Draft<'a> {
     key: &'a RuleKey,
-    route: Cow<'a, RouteDocument>,
+    route: Cow<'a, Route>,
     previous: Option<&'a Rule>,
 }
 
@@ -104,10 +101,7 @@ impl Rules {
     }
 
     /// The same rules with another [`Entry::foreign_identity`]; `None` if that changes none.
-    pub(super) fn with_foreign_identity(
-        &self,
-        names_for: impl Fn(&RouteDocument) -> Box<[HeaderName]>,
-    ) -> Option<Rules> {
+    pub(super) fn with_foreign_identity(&self, names_for: impl Fn(&Route) -> Box<[HeaderName]>) -> Option<Rules> {
         let mut changed = None;
         for (place, rule) in self.list.iter().enumerate() {
             let names = names_for(&rule.entry.route);
@@ -199,7 +193,7 @@ impl Rules {
 
 /// One for each of `drafts`.
 fn neighbours(drafts: &[Draft<'_>], https: &[Arc<Rules>], policies: &NamedPolicies) -> Vec<Option<Arc<Neighbours>>> {
-    let rules: Vec<(&RuleKey, &RouteDocument)> = drafts.iter().map(|draft| (draft.key, &*draft.route)).collect();
+    let rules: Vec<(&RuleKey, &Route)> = drafts.iter().map(|draft| (draft.key, &*draft.route)).collect();
     let mut inheritances = inheritance::of_rules(&rules, https, policies).into_iter();
 
     let all = StrangerRule::before_each(&rules).into_iter().map(|stranger_rules| {
@@ -227,15 +221,15 @@ impl Draft<'_> {
         let inheritance = neighbours.as_ref().and_then(|neighbours| neighbours.inheritance.as_ref());
         let inherited = inheritance.and_then(|inheritance| inheritance.applied_to(&self.route));
         let route = inherited.as_ref().unwrap_or(&self.route);
-        let closed = route.settings().closed.clone().or(closed).or(conflict);
+        let closed = route.settings().closed.as_ref().map(ToString::to_string).or(closed).or(conflict);
 
         let version = |lifted: &Lifted| {
             let changed = match closed.clone() {
-                Some(reason) => Some(self.route.to_closed_document(reason)),
+                Some(reason) => Some(self.route.to_closed(reason)),
                 None => policies.merged(self.key, route, lifted).or_else(|| inherited.clone()),
             };
             let mismatch = changed.as_ref().unwrap_or(&self.route).check(self.key).err();
-            mismatch.map(|mismatch| self.route.to_closed_document(mismatch.to_string())).or(changed)
+            mismatch.map(|mismatch| self.route.to_closed(mismatch.to_string())).or(changed)
         };
 
         let (lifted, mut others) = policies.lifted(self.key, named);
@@ -244,13 +238,13 @@ impl Draft<'_> {
         let derive = |other: Lifted| {
             // Lifting a policy must not close the rule.
             let route = version(&other).filter(|it| it.settings().closed.is_none() || other.len() <= lifted.len());
-            (other, route.or_else(|| changed.clone()).unwrap_or_else(|| RouteDocument::clone(&self.route)))
+            (other, route.or_else(|| changed.clone()).unwrap_or_else(|| Route::clone(&self.route)))
         };
         let mut derived = Vec::from_iter(others.into_iter().map(derive));
 
         if own != origin {
             derived.iter_mut().for_each(|(_, route)| route.set_origin_settings(origin));
-            changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
+            changed.get_or_insert_with(|| Route::clone(&self.route)).set_origin_settings(origin);
         }
 
         let (served, written) = match changed {

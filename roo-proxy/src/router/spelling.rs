@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use crate::route::key::{next_byte, push_canonical};
+use roo_route::{next_byte, push_canonical};
 
 /// What one pass over a request target finds.
 #[derive(Clone, Copy)]
@@ -269,10 +269,10 @@ fn resolve_dots_without_new_slash(path: &[u8]) -> Vec<u8> {
 /// Fuzz target: the quick checks of a path agree with its readings, and canonical forms are stable.
 #[cfg(any(test, feature = "fuzz"))]
 pub fn fuzz(input: &[u8]) {
-    use crate::route::key::RuleKey;
+    use roo_route::RuleKey;
 
     let Ok(text) = std::str::from_utf8(input) else { return };
-    if let Ok(key) = RuleKey::parse_typed(text, crate::route::origin::Scheme::Https) {
+    if let Ok(key) = RuleKey::parse_typed(text, roo_route::Scheme::Https) {
         assert_eq!(key.to_string().parse(), Ok(key));
     }
     if !input.iter().all(|byte| crate::codec::TARGET[usize::from(*byte)]) {

@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use roo_route::{HostName, HostPattern, Route, RuleKey, Scheme, Transport};
+
 use super::rules::Rules;
 use super::{Entry, RouteTable, RuleFinding};
 use crate::map::{Shared, shared};
-use crate::route::RouteDocument;
-use crate::route::host::{HostName, HostPattern};
-use crate::route::key::RuleKey;
-use crate::route::origin::Scheme;
-use crate::route::stream::Transport;
 
 /// Each [`Rules`] holds one rule.
 type Hosts = Shared<HostPattern, Arc<Rules>>;
@@ -70,7 +67,7 @@ impl RouteTable {
         self.streams.ports.values().any(|hosts| patterns(name).any(|pattern| hosts.contains_key(&pattern)))
     }
 
-    pub(super) fn change_stream(&mut self, key: &RuleKey, route: Option<RouteDocument>) {
+    pub(super) fn change_stream(&mut self, key: &RuleKey, route: Option<Route>) {
         let before = self.streams.get(key).cloned();
         self.len = self.len + usize::from(route.is_some()) - usize::from(before.is_some());
         let after = Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &[], &self.policies);

@@ -5,13 +5,12 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use http::Version;
+use roo_route::{HostName, Scheme, parse_port};
 
 use super::Entry;
 use super::rules::Rules;
 use crate::codec::Request;
 use crate::message::failure::Failure;
-use crate::route::host::HostName;
-use crate::route::origin::{Scheme, parse_port};
 
 /// Host and port that the client named, and what was made of them for a connection that names them again.
 pub(crate) struct Target {

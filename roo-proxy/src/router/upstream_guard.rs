@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use roo_route::Destination;
+
 use super::Entry;
 use super::choice::{Choice, Member};
 use super::conditions::{MatchInput, PathComparison};
 use super::rewrite::rewritten;
 use super::spelling::{TargetScan, any_reading, below, canonical, folded};
 use crate::map::Map;
-use crate::route::destination::Destination;
 
 /// One rule, and one area of its upstream that belongs to another rule.
 #[derive(PartialEq)]

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use roo_route::HostPattern;
+use roo_route::fields::Field;
+
 use super::choice::shares_requests;
 use super::inheritance::InheritanceEffect;
 use super::rules::{Rule, Rules};
 use super::{RouteTable, RuleFinding, RuleWarning};
-use crate::fields::Field;
-use crate::route::host::HostPattern;
 
 impl RouteTable {
     /// The rules of a host that get no requests because of their protection, or that require both basic auth and a JWT.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use roo_route::Scheme;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::task::JoinHandle;
@@ -19,7 +20,6 @@ use crate::forward::health;
 use crate::net::descriptors::outside_reserve;
 use crate::net::fairness::AcceptPacer;
 use crate::net::{budget, deadline, keepalive};
-use crate::route::origin::Scheme;
 use crate::telemetry::metrics;
 use crate::worker::admission::banned;
 use crate::worker::client::ConnectionPermit;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use roo_route::Scheme;
 use socket2::SockRef;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -20,7 +21,6 @@ use crate::net::backlog;
 use crate::net::connection_info::ConnectionInfo;
 use crate::net::deadline::{Activity, Phase};
 use crate::net::stream::Stream;
-use crate::route::origin::Scheme;
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Handshake;
 use crate::tls::{ClientCertificate, ClientTls, Secured};

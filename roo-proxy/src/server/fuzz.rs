@@ -10,14 +10,13 @@ pub use super::stream::hello::fuzz as client_hello;
 pub use crate::codec::fastcgi::fuzz::fastcgi;
 use crate::codec::proxy_protocol::Ends;
 pub use crate::codec::proxy_protocol::fuzz as proxy_protocol;
+use roo_route::policy::NamedPolicy;
+use roo_route::{Route, RuleKey, Scheme};
+
 use crate::codec::{Decoder, Encoder, Framing, HeadEnd, Kind, Request, Response, Step, only_passable, repair_response};
 use crate::forward::{Incoming, Outgoing, client_framing, header_map, upgrade_wanted};
 use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
-use crate::route::key::RuleKey;
-use crate::route::origin::Scheme;
-use crate::route::policy::NamedPolicy;
-use crate::route::{Route, RouteDocument};
 use crate::router::RouteTable;
 pub use crate::router::spelling::fuzz as path;
 use crate::router::target::{RecentHost, Target};
@@ -78,16 +77,16 @@ pub fn route_document(input: &[u8]) {
         let json = policy.to_json();
         assert_eq!(NamedPolicy::parse(json.as_bytes()).map(|again| again.to_json()), Ok(json));
     }
-    let Ok(document) = RouteDocument::parse(input) else {
-        return assert!(RouteDocument::parse_new(input).is_err(), "a new route must load once it is stored");
+    let Ok(document) = Route::parse(input) else {
+        return assert!(Route::parse_new(input).is_err(), "a new route must load once it is stored");
     };
     let json = document.to_json();
-    assert_eq!(RouteDocument::parse(json.as_bytes()).as_ref(), Ok(&document), "{json}");
+    assert_eq!(Route::parse(json.as_bytes()).as_ref(), Ok(&document), "{json}");
     let mut table = RouteTable::new([]);
     for key in ["shop.test:https", "shop.test:https/api/;canary", "*:5432:tcp", "*:53:udp"] {
         let key: RuleKey = key.parse().unwrap();
         if document.check(&key).is_ok() {
-            table.set_document(&key, document.clone());
+            table.set_rule(&key, document.clone());
         }
     }
 }

@@ -5,12 +5,12 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_route::Scheme;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::accept::{Door, Doors};
 use crate::net::listener::{BindError, Bound, Listeners, bind_list};
-use crate::route::origin::Scheme;
 use crate::router::NamedPorts;
 use crate::worker::shared::{PortFault, Ports, Shared, Stop};
 

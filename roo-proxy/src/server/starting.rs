@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use memchr::memmem;
+use roo_route::Scheme;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::accept::{self, Door};
 use crate::net::descriptors::outside_reserve;
 use crate::pipeline::node_health::HEALTH_PATH;
-use crate::route::origin::Scheme;
 use crate::worker::Worker;
 
 /// How long after the start clients wait.

@@ -6,10 +6,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use roo_route::HostName;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-
-use crate::route::host::HostName;
 
 /// Something that the proxy noticed and cannot settle itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

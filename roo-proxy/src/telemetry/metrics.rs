@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use http::Version;
 use metrics::{Counter, Gauge, Histogram, Unit};
+use roo_route::Scheme;
 
 use crate::map::Map;
 use crate::net::budget::{Budget, EVICTIONS};
 use crate::net::spool::Storage;
-use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::metrics::{
     CACHE_REQUESTS, HTTP_BYTES, REQUEST_DURATION, SLOW_RESPONSES, UPSTREAM_AVOIDED, UPSTREAM_DURATION,

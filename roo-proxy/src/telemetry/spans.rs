@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use http::Version;
 use metrics::Counter;
+use roo_route::Scheme;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,6 @@ use crate::config::AccessFormat;
 use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
 use crate::message::trace::Trace;
-use crate::route::origin::Scheme;
 
 /// Longer values are truncated.
 const TARGET_BYTES_MAX: usize = 2048;

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use roo_route::HostName;
 use rustls::sign::CertifiedKey;
 
-use crate::route::host::HostName;
 use crate::tls::certificate::{CertificateError, unchecked_key};
 
 /// Name → what answers its challenge. Answered whichever listener for https is asked, as long as the snapshot holds it.

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use roo_route::{HostName, HostPattern};
 use rustls::InconsistentKeys;
 use rustls::SignatureScheme;
 use rustls::sign::CertifiedKey;
@@ -14,7 +15,6 @@ use zeroize::Zeroizing;
 
 use super::compact::compact;
 use crate::map::{Shared, shared};
-use crate::route::host::{HostName, HostPattern};
 
 /// A set of certificates: exact name first, then the wildcard above it, then none. A copy costs nothing: keep one,
 /// change it, and give a copy to [`Control::set_certificates`](crate::Control::set_certificates).

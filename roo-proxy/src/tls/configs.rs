@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use roo_route::{HostName, TlsPolicy, TlsVersion, normal_host_name};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
@@ -11,8 +12,6 @@ use rustls::{CipherSuite, ServerConfig, SupportedProtocolVersion};
 
 use super::key_exchange::{ALL_GROUPS, GROUPS_WITHOUT_P384, prefers_p384};
 use super::tickets::Tickets;
-use crate::route::host::{self, HostName};
-use crate::route::{TlsPolicy, TlsVersion};
 use crate::tls::certificate::Certificates;
 use crate::trust::revocation::Revocations;
 
@@ -50,7 +49,7 @@ impl Configs {
         revocations: Arc<Revocations>,
     ) -> Result<Configs, rustls::Error> {
         let all_groups = provider(ALL_GROUPS);
-        let verifier = policy.verifier(revocations, all_groups.clone())?;
+        let verifier = super::policy::verifier(policy, revocations, all_groups.clone())?;
         Ok(Configs {
             without_p384: CipherOrders::new(common, policy, provider(GROUPS_WITHOUT_P384), verifier.clone())?,
             with_p384: CipherOrders::new(common, policy, all_groups, verifier)?,
@@ -143,7 +142,7 @@ struct FromSnapshot {
 impl ResolvesServerCert for FromSnapshot {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let certificates = self.certificates.load();
-        let named = hello.server_name().and_then(|name| certificates.find_normal(&host::normal(name).ok()?));
+        let named = hello.server_name().and_then(|name| certificates.find_normal(&normal_host_name(name).ok()?));
         let served = named.or_else(|| certificates.find(&self.default_name))?;
         Some(served.key_for(hello.signature_schemes()).clone())
     }

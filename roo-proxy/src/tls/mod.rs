@@ -13,11 +13,11 @@ mod tickets;
 
 use std::sync::Arc;
 
-use crate::route::host::HostName;
 pub use acme::{TlsAnswer, TlsAnswers};
 use certificate::Served;
 pub(crate) use configs::{Common, Configs};
 pub(crate) use policy::{Asked, ClientCertificate};
+use roo_route::HostName;
 pub(crate) use stream::Secured;
 pub use temporary::TemporaryCertificate;
 pub(crate) use tickets::Tickets;

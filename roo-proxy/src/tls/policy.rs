@@ -2,37 +2,32 @@
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use roo_route::parse::PemBundle;
+use roo_route::{Route, RuleKey, TlsPolicy};
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls_pki_types::CertificateDer;
 
 use super::configs::{Common, Configs};
-use crate::fields::keys;
-use crate::parse::PemBundle;
-use crate::route::key::RuleKey;
-use crate::route::{RouteDocument, TlsPolicy};
 use crate::trust;
 use crate::trust::revocation::{Chain, Revocations};
 
-impl TlsPolicy {
-    /// Who judges the certificates that clients show.
-    pub(super) fn verifier(
-        &self,
-        revocations: Arc<Revocations>,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Arc<dyn ClientCertVerifier>, rustls::Error> {
-        let Some(pem) = &self.ca else { return Ok(WebPkiClientVerifier::no_client_auth()) };
-        let ca = PemBundle::parse(pem).map_err(|error| rustls::Error::General(error.to_string()))?;
-        trust::client_verifier(ca.certificates, self.optional, revocations, provider)
-            .map_err(|error| rustls::Error::General(error.to_string()))
-    }
+/// Who judges the certificates that clients show.
+pub(super) fn verifier(
+    policy: &TlsPolicy,
+    revocations: Arc<Revocations>,
+    provider: Arc<CryptoProvider>,
+) -> Result<Arc<dyn ClientCertVerifier>, rustls::Error> {
+    let Some(pem) = &policy.ca else { return Ok(WebPkiClientVerifier::no_client_auth()) };
+    let ca = PemBundle::parse(pem).map_err(|error| rustls::Error::General(error.to_string()))?;
+    trust::client_verifier(ca.certificates, policy.optional, revocations, provider)
+        .map_err(|error| rustls::Error::General(error.to_string()))
 }
 
 /// The `client_tls` of an origin, if it differs from the default. The first handshake under it builds the configurations.
 pub(crate) struct Asked {
     policy: TlsPolicy,
-    crl: Option<String>,
     /// `None` if the lists cannot be read.
     revocations: OnceLock<Option<Arc<Revocations>>>,
     configs: OnceLock<Option<Configs>>,
@@ -41,11 +36,10 @@ pub(crate) struct Asked {
 
 impl Asked {
     /// `None` if nothing special is asked for.
-    pub(crate) fn new(route: &RouteDocument) -> Option<Arc<Asked>> {
+    pub(crate) fn new(route: &Route) -> Option<Arc<Asked>> {
         (route.client_tls != TlsPolicy::default()).then(|| {
-            let (policy, crl) = (route.client_tls.clone(), route.get(keys::CLIENT_CRL));
             let (revocations, configs, validities) = Default::default();
-            Arc::new(Asked { policy, crl, revocations, configs, validities })
+            Arc::new(Asked { policy: route.client_tls.clone(), revocations, configs, validities })
         })
     }
 
@@ -58,7 +52,8 @@ impl Asked {
     pub(crate) fn is_met_by(&self, tls: &super::ClientTls, key: Option<&RuleKey>) -> bool {
         tls.asked.as_deref().is_some_and(|other| {
             std::ptr::eq(self, other)
-                || self.policy == other.policy && tls.certificate.as_ref().is_none_or(|own| own.enters(self, key))
+                || self.policy.asks_same_as(&other.policy)
+                    && tls.certificate.as_ref().is_none_or(|own| own.enters(self, key))
         })
     }
 
@@ -69,7 +64,7 @@ impl Asked {
 
     /// `None` if the lists cannot be read, which refuses all clients.
     pub(crate) fn revocations(&self) -> Option<&Arc<Revocations>> {
-        let read = || match (&self.crl, &self.policy.ca) {
+        let read = || match (&self.policy.crl, &self.policy.ca) {
             (Some(crl), Some(ca)) => Revocations::new(crl, ca).ok().map(Arc::new),
             _ => Some(Arc::default()),
         };
@@ -77,7 +72,8 @@ impl Asked {
     }
 
     pub(crate) fn validities(&self) -> &[trust::Validity] {
-        let (ca, lists) = (self.policy.ca.as_deref().unwrap_or_default(), self.crl.as_deref().unwrap_or_default());
+        let (ca, lists) =
+            (self.policy.ca.as_deref().unwrap_or_default(), self.policy.crl.as_deref().unwrap_or_default());
         self.validities.get_or_init(|| trust::Validity::all(ca, lists))
     }
 

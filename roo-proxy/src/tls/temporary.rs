@@ -6,9 +6,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use roo_route::HostName;
 use rustls::sign::CertifiedKey;
-
-use crate::route::host::HostName;
 
 /// A self-signed certificate and the names that may get it while a challenge is pending. Its connections serve only
 /// [`Replies`](crate::Replies).

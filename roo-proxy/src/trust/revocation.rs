@@ -10,11 +10,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Once, OnceLock};
 
 use jiff::Timestamp;
+use roo_route::parse::PemBundle;
+use roo_route::parse::revocation_list::{List, Name, Signed, Signer, public_key};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
-
-use super::list::{List, Name, Signed, Signer, public_key};
-use crate::parse::PemBundle;
 
 /// Identifies a certificate as a revocation list does.
 #[derive(Debug, PartialEq, Eq, Hash)]

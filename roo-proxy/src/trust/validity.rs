@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use roo_route::parse::{self, PemBundle};
 use x509_parser::prelude::{ASN1Time, CertificateRevocationList, FromDer, X509Certificate, X509Name};
-
-use crate::parse::{self, PemBundle};
 
 /// The validity period of a CA's certificate or of its revocation list.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use roo_route::{Balance, DestinationHost};
 use tokio::time::Instant;
 
 use super::address::Address;
@@ -15,9 +16,7 @@ use super::instance::{Chosen, Instance};
 use super::readiness::InstanceReadiness;
 use super::resolver::{Name, UNANSWERED, name_to_resolve};
 use super::{Upstream, Upstreams};
-use crate::route::Balance;
-use crate::route::destination::DestinationHost;
-use crate::route::service_table::{Endpoint, LatencyLimits, ServiceTable, Tasks};
+use crate::services::{Endpoint, LatencyLimits, ServiceTable, Tasks};
 
 /// The instances of a route at one moment. Made anew when a name has other addresses or a service other endpoints.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use roo_route::Ejection;
 use tokio::time::Instant;
 
 use super::Upstream;
@@ -25,7 +26,6 @@ use super::queue::{Queue, WaitList};
 use super::readiness::InstanceReadiness;
 use super::stall::Progress;
 use crate::message::failure::Failure;
-use crate::route::Ejection;
 
 /// An address of a destination. It outlives changes of its neighbours.
 pub(crate) struct Instance {
@@ -367,8 +367,9 @@ pub(super) fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use roo_route::Route;
+
     use super::*;
-    use crate::route::Route;
     use crate::upstream::Upstreams;
 
     const SECOND: Duration = Duration::from_secs(1);

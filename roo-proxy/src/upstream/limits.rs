@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::group::{Group, Member};
 use super::instance::{Cause, Chosen, Instance};
 use super::{Up, Upstreams};
-use crate::route::service_table::LatencyLimits;
+use crate::services::LatencyLimits;
 
 /// Consecutive responses over the soft limit before another instance is requested.
 const SLOW_STREAK: u32 = 3;

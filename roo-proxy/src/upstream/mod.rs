@@ -41,15 +41,13 @@ use ipnet::IpNet;
 use tokio::time::Instant;
 
 pub(crate) use crate::codec::limits::TRIES;
+use roo_route::{
+    Balance, Destination, DestinationHost, Ejection, Protocol, ProxyProtocol, Route, Scheme, Transport, Weighted,
+};
+
 use crate::codec::limits::WAITING_MAX;
-use crate::codec::proxy_protocol::ProxyProtocol;
 use crate::outgoing::Tunnel;
-use crate::route::destination::{Destination, DestinationHost};
-use crate::route::origin::Scheme;
-use crate::route::protocol::Protocol;
-use crate::route::service_table::{ServiceTable, orchestrated};
-use crate::route::stream::Transport;
-use crate::route::{Balance, Ejection, RouteDocument, Weighted};
+use crate::services::{ServiceTable, orchestrated};
 use evidence::{Evidence, Outcome, RequestTimes};
 use group::{Group, Sources, Tried};
 use instance::{Cause, Chosen, Instance, Out};
@@ -154,22 +152,22 @@ pub(crate) struct Up(pub(crate) usize);
 
 impl Upstreams {
     /// The destinations of `to`.
-    pub(crate) fn new(route: &RouteDocument, origin: Arc<str>) -> Upstreams {
-        Upstreams::of(route, &route.to, 0, origin)
+    pub(crate) fn new(route: &Route, origin: Arc<str>) -> Upstreams {
+        Upstreams::of(route, route.to.upstreams(), 0, origin)
     }
 
     /// The destinations of `standby`, if the route has any.
-    pub(crate) fn of_standby(route: &RouteDocument, origin: Arc<str>) -> Option<Upstreams> {
-        let standby = Some(route.standby()).filter(|standby| !standby.is_empty())?;
+    pub(crate) fn of_standby(route: &Route, origin: Arc<str>) -> Option<Upstreams> {
+        let standby = Some(&route.standby).filter(|standby| !standby.is_empty())?;
         // While both sides are down, requests wait as they do for a restart of `to`.
         let options = Options { waits_for_restart: false, ..Options::of(route) };
-        let mut upstreams = Upstreams::of(route, standby, route.to.len(), origin).with_options(options);
-        upstreams.is_checked &= !route.get(crate::fields::keys::HEALTH_SKIP_STANDBY);
+        let mut upstreams = Upstreams::of(route, standby, route.to.upstreams().len(), origin).with_options(options);
+        upstreams.is_checked &= !route.settings().health.as_ref().is_some_and(|health| *health.skip_standby);
         Some(upstreams)
     }
 
     /// `first` is the [`Upstream::route_place`] of the first destination.
-    fn of(route: &RouteDocument, destinations: &[Weighted], first: usize, origin: Arc<str>) -> Upstreams {
+    fn of(route: &Route, destinations: &[Weighted], first: usize, origin: Arc<str>) -> Upstreams {
         let upstream = |(place, to)| Arc::new(Upstream::new(route, to, (place, first + place)));
         Upstreams {
             list: destinations.iter().enumerate().map(upstream).collect(),
@@ -444,12 +442,12 @@ impl Upstream {
     }
 
     /// `places` are its `place` and its `route_place`.
-    fn new(route: &RouteDocument, to: &Weighted, places: (usize, usize)) -> Upstream {
+    fn new(route: &Route, to: &Weighted, places: (usize, usize)) -> Upstream {
         let is_http2 = to.destination.is_h2c || route.protocol == Protocol::Http2;
         Upstream::with_protocol(route, to, places, is_http2)
     }
 
-    fn with_protocol(route: &RouteDocument, to: &Weighted, places: (usize, usize), is_http2: bool) -> Upstream {
+    fn with_protocol(route: &Route, to: &Weighted, places: (usize, usize), is_http2: bool) -> Upstream {
         static APART: AtomicU64 = AtomicU64::new(1);
         let Weighted { destination, weight } = to;
         let (place, route_place) = places;

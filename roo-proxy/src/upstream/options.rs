@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use roo_route::Route;
+
 use super::queue::Queue;
-use crate::fields::keys;
-use crate::route::RouteDocument;
 
 /// By default everything is off.
 #[derive(Default)]
@@ -17,14 +17,14 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn of(route: &RouteDocument) -> Options {
-        let queue = |timeout| Arc::new(Queue::new(timeout, route.get(keys::QUEUE_SIZE) as usize));
+    pub(crate) fn of(route: &Route) -> Options {
+        let settings = route.settings();
         Options {
-            detects_stalls: !route.get(keys::IGNORE_STALLS) && route.ejection.failures > 0,
-            retries_status: !route.get(keys::NO_STATUS_RETRY),
-            waits_for_restart: !route.get(keys::FAIL_FAST),
-            instance_limit: route.get(keys::MAX_IN_FLIGHT_PER_INSTANCE),
-            queue: route.get(keys::QUEUE_TIMEOUT).map(queue),
+            detects_stalls: !*settings.ignore_stalls && route.ejection.failures > 0,
+            retries_status: !*settings.no_status_retry,
+            waits_for_restart: !*settings.fail_fast,
+            instance_limit: settings.max_in_flight_per_instance,
+            queue: settings.queue.as_ref().map(|queue| Arc::new(Queue::new(queue.timeout, *queue.size as usize))),
         }
     }
 }

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
+use roo_route::parse::{PemBundle, TrustError};
+use roo_route::{DestinationHost, UpstreamTls};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -12,11 +14,8 @@ use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::client_cert::{ClientCertificates, Identity};
-use crate::parse::PemBundle;
-use crate::route::UpstreamTls;
-use crate::route::destination::DestinationHost;
 use crate::tls::key_exchange;
-use crate::trust::{self, Roots, TrustError};
+use crate::trust::{self, Roots};
 
 /// The TLS side of an upstream. Two destinations share a profile, and with it their pooled connections
 /// and sessions, exactly if they verify the same name by the same rules.

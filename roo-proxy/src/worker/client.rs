@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
+use roo_route::Scheme;
+
 use super::Worker;
 use super::admission::banned::Banned;
 use crate::codec::Request;
@@ -13,7 +15,6 @@ use crate::message::client_ip::behind;
 use crate::message::peer::Peer;
 use crate::net::client_address::ClientAddress;
 use crate::net::deadline::Activity;
-use crate::route::origin::Scheme;
 use crate::router::listener::Listener;
 use crate::router::target::RecentHost;
 use crate::tls::ClientTls;

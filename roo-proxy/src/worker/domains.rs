@@ -2,10 +2,10 @@
 
 use std::sync::{Mutex, OnceLock};
 
+use roo_route::{HostName, HostPattern};
 use tokio::sync::{mpsc, oneshot};
 
 use super::shared::Shared;
-use crate::route::host::{HostName, HostPattern};
 
 const QUESTIONS_MAX: usize = 256;
 

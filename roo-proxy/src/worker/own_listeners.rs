@@ -5,8 +5,9 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::net::SocketAddr;
 
+use roo_route::Transport;
+
 use super::shared::Shared;
-use crate::route::stream::Transport;
 
 #[derive(Default)]
 pub(crate) struct OwnListeners {

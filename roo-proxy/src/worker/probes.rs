@@ -5,11 +5,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
+use roo_route::{RuleKey, Transport};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
-use crate::route::key::RuleKey;
-use crate::route::stream::Transport;
 use crate::router::Entry;
 
 pub(crate) enum ProbeRequest {

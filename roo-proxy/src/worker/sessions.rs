@@ -9,13 +9,13 @@ use aws_lc_rs::digest::{Context, SHA256};
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use roo_route::fields::OIDC_SESSION_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use super::renewals::RenewalStore;
 use super::versioned::Snapshot;
-use crate::fields::OIDC_SESSION_MAX;
 use crate::map::Map;
 
 /// Single sessions in one record. One more ends the user's older sessions too.

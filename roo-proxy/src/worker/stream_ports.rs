@@ -7,16 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
+use roo_route::{Route, SERVICE_SUFFIX, Scheme, Transport};
 use socket2::{Domain, Socket, Type};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::versioned::Snapshot;
 use crate::net::listener::{Listeners, bind_list};
-use crate::route::Route;
-use crate::route::destination::SERVICE_SUFFIX;
-use crate::route::origin::Scheme;
-use crate::route::stream::Transport;
 use crate::router::Entry;
 
 /// The most ports that are opened on request.
@@ -103,8 +100,7 @@ impl StreamPorts {
         let route: Route = url.parse().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let open_in = |open: &mut Vec<OpenPort>| {
             let of_services = || open.iter().filter_map(|own| Some((&own.port, own.port.service.as_ref()?)));
-            if let Some((port, _)) =
-                of_services().find(|(port, entry)| port.address.ip() == ip && *entry.route == route)
+            if let Some((port, _)) = of_services().find(|(port, entry)| port.address.ip() == ip && entry.route == route)
             {
                 port.use_service();
                 return Ok(port.address.port());

@@ -2,8 +2,9 @@
 
 use futures_util::FutureExt;
 use http::Response;
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{BanCause, Config, RouteDocument, RouteTable};
+use roo_proxy::{BanCause, Config, RouteTable};
+use roo_route::Route;
+use roo_route::policy::NamedPolicy;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
@@ -26,7 +27,7 @@ fn behind_proxy() -> Bench {
 fn set_route(bench: &Bench, upstream: &Upstream, mut route: Value) {
     route["to"] = upstream.url().into();
     let mut table = RouteTable::default();
-    table.set_document(&"shop.test:http".parse().unwrap(), route.to_string().parse().unwrap());
+    table.set_rule(&"shop.test:http".parse().unwrap(), route.to_string().parse().unwrap());
     bench.control.set_routes(table);
 }
 
@@ -184,7 +185,7 @@ async fn no_page_gets_its_viewers_banned_and_shared_addresses_are_exempt() {
 fn bad_values_are_refused_with_their_fix_and_countries_intersect() {
     let parse = |mut route: Value| {
         route["to"] = "http://a".into();
-        route.to_string().parse::<RouteDocument>()
+        route.to_string().parse::<Route>()
     };
     for (route, fix) in [
         (json!({"ban": {"for": "1h"}}), "has no trigger"),

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use roo_proxy::{
-    Certificates, Config, Control, Events, HostPattern, Listeners, Machine, Proxy, RouteTable, Timeouts, certified_key,
+    Certificates, Config, Control, Events, Listeners, Machine, Proxy, RouteTable, Timeouts, certified_key,
 };
+use roo_route::HostPattern;
 use rustls::RootCertStore;
 use rustls::sign::CertifiedKey;
 
@@ -58,8 +59,8 @@ impl Bench {
     pub(crate) fn routes<R: AsRef<str>>(&self, routes: &[(&str, R)]) {
         self.only_routes(routes);
         let names = routes.iter().filter_map(|(origin, _)| {
-            let origin: roo_proxy::Origin = origin.parse().unwrap();
-            (origin.scheme == roo_proxy::Scheme::Https).then(|| origin.host.to_string())
+            let origin: roo_route::Origin = origin.parse().unwrap();
+            (origin.scheme == roo_route::Scheme::Https).then(|| origin.host.to_string())
         });
         let certificates: Vec<_> = names.map(|name| self.authority.issue(&[&name])).collect();
         self.control.set_certificates(Certificates::new(certificates));
@@ -69,7 +70,7 @@ impl Bench {
     pub(crate) fn only_routes<R: AsRef<str>>(&self, routes: &[(&str, R)]) {
         let mut table = RouteTable::new([]);
         for (rule, route) in routes {
-            table.set_document(&rule.parse().unwrap(), route.as_ref().parse().unwrap());
+            table.set_rule(&rule.parse().unwrap(), route.as_ref().parse().unwrap());
         }
         self.control.set_routes(table);
     }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use roo_proxy::{CATCH_ALL_CERTIFICATE, Certificates, Config, Event, Explanation, RouteTable, Scheme};
+use roo_proxy::{CATCH_ALL_CERTIFICATE, Certificates, Config, Event, Explanation, RouteTable};
+use roo_route::Scheme;
 use serde_json::json;
 
 use crate::bench::Bench;
@@ -80,7 +81,7 @@ async fn a_customer_domain_is_asked_for_first() {
     let mut table = RouteTable::default();
     let asking = json!({"respond": "app", "domains": {"ask": "http://127.0.0.1:9/ask"}}).to_string();
     for (rule, route) in [("*:http", respond(410)), ("app.test:https", asking)] {
-        table.set_document(&rule.parse().unwrap(), route.parse().unwrap());
+        table.set_rule(&rule.parse().unwrap(), route.parse().unwrap());
     }
     let (sender, mut requests) = tokio::sync::mpsc::channel(4);
     bench.control.send_domain_requests_to(sender);

@@ -116,7 +116,7 @@ async fn a_request_counts_until_its_client_leaves_also_after_an_edit_of_the_rout
         let mut table = RouteTable::new([]);
         let mut edit = |compress: bool| {
             let route = json!({ "to": site.upstream.url(), "max_in_flight_per_client": 1, "compress": compress });
-            table.set_document(&"shop.test:http".parse().unwrap(), route.to_string().parse().unwrap());
+            table.set_rule(&"shop.test:http".parse().unwrap(), route.to_string().parse().unwrap());
             site.bench.control.set_routes(table.clone());
         };
         edit(false);

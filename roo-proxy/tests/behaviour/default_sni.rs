@@ -28,7 +28,7 @@ async fn ask_with(
     host: &str,
     certificate: Option<Arc<CertifiedKey>>,
 ) -> Option<u16> {
-    let ca = roo_proxy::parse::PemBundle::parse(bench.authority.pem()).unwrap();
+    let ca = roo_route::parse::PemBundle::parse(bench.authority.pem()).unwrap();
     let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

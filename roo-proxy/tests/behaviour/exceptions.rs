@@ -1,6 +1,7 @@
 //! Paths and networks in the `except` of a policy.
 
-use roo_proxy::{Config, ExplainRequest, Scheme};
+use roo_proxy::{Config, ExplainRequest};
+use roo_route::Scheme;
 use serde_json::{Value, json};
 
 use crate::bench::{Bench, until};
@@ -26,7 +27,6 @@ async fn an_excepted_path_or_network_is_served_by_its_rule_and_nothing_else_open
     let (bench, upstream) = (start(), Upstream::echo("a").await);
     let login = json!({"hosts": "*", "except": ["*/healthz", "a.test/app/public", "192.168.1.0/24"],
         "auth": {"basic": ANN}, "headers": {"request": {"set": {"x-user": "{user}"}}}});
-    assert_eq!(policy(&login).feature_level(), 7);
     let routes = [
         ("a.test:http", json!({"to": upstream.url()})),
         ("a.test:http/app/", json!({"to": format!("{}/base", upstream.url()), "strip_prefix": true})),

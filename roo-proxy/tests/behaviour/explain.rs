@@ -1,6 +1,7 @@
 //! What the proxy says that it would do.
 
-use roo_proxy::{DestinationHost, Endpoint, Explanation, Forwarding, InstanceState, Rule, Scheme, ServiceTable};
+use roo_proxy::{Endpoint, Explanation, Forwarding, InstanceState, Rule, ServiceTable};
+use roo_route::{DestinationHost, Scheme};
 use serde_json::json;
 
 use crate::bench::Bench;

@@ -8,7 +8,8 @@ use futures_util::future::join_all;
 use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::BodyExt;
-use roo_proxy::{Config, Event, Route, RouteTable, Timeouts};
+use roo_proxy::{Config, Event, RouteTable, Timeouts};
+use roo_route::Route;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

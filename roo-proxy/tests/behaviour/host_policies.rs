@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{Certificates, ExplainRequest, RouteTable, RuleKey, Scheme, fields};
+use roo_proxy::{Certificates, ExplainRequest, RouteTable};
+use roo_route::policy::NamedPolicy;
+use roo_route::{RuleKey, Scheme, fields};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -25,7 +26,7 @@ pub(crate) fn table(policies: &[(&str, Value)], routes: &[(&str, Value)]) -> Rou
     let (early, late) = routes.split_at(routes.len() / 2);
     let add = |table: &mut RouteTable, routes: &[(&str, Value)]| {
         for (rule, route) in routes {
-            table.set_document(&rule.parse().unwrap(), route.to_string().parse().unwrap());
+            table.set_rule(&rule.parse().unwrap(), route.to_string().parse().unwrap());
         }
     };
     add(&mut table, early);
@@ -35,7 +36,7 @@ pub(crate) fn table(policies: &[(&str, Value)], routes: &[(&str, Value)]) -> Rou
 }
 
 fn served(table: &RouteTable, rule: &str) -> Value {
-    table.document(&rule.parse().unwrap()).unwrap().to_json().parse().unwrap()
+    table.rule(&rule.parse().unwrap()).unwrap().to_json().parse().unwrap()
 }
 
 #[test]
@@ -60,7 +61,7 @@ fn hosts_and_except_select_the_rules() {
         let policy = policy(&document);
         let mark = |rule: &str| if policy.hosts().unwrap().covers(&rule.parse().unwrap()) { 'x' } else { '-' };
         assert_eq!(String::from_iter(rules.map(mark)), expected, "{document}");
-        assert_eq!((policy.feature_level(), policy.admin_field().map(fields::Field::path)), (6, Some("hosts")));
+        assert_eq!(policy.admin_field().map(fields::Field::path), Some("hosts"));
     }
 }
 
@@ -104,7 +105,7 @@ fn the_own_header_or_timeout_wins_and_restrictions_add_up() {
 fn every_timeout_reaches_a_route_through_a_policy() {
     let timeouts = fields::all().iter().filter(|it| it.is_in_policies() && it.section() != fields::Section::Policy);
     let document: Value = timeouts.map(|field| (field.path(), json!("7s"))).collect();
-    assert_eq!((document.as_object().unwrap().len(), policy(&document).feature_level()), (6, 6));
+    assert_eq!(document.as_object().unwrap().len(), 6);
     let table = table(&[("slow", document.clone())], &[("a.test:http", json!({"to": "http://a", "policies": "slow"}))]);
     let route = served(&table, "a.test:http");
     assert!(document.as_object().unwrap().keys().all(|name| route[name] == "7000ms"), "{route}");
@@ -221,7 +222,7 @@ async fn client_lists_cover_tcp_rules_on_the_https_port_and_a_login_is_reported(
     ] {
         let mut table = table(&[("all", document.clone())], &rules.each_ref().map(|rule| (rule.as_str(), tcp.clone())));
         table.set_https_ports(&[port]);
-        assert!(!table.document(&rules[2].parse().unwrap()).unwrap().restricts_access(), "another port");
+        assert!(!table.rule(&rules[2].parse().unwrap()).unwrap().restricts_access(), "another port");
         assert_eq!(table.findings(None).len(), reported, "{document}: {:?}", table.findings(None));
         bench.control.set_routes(table);
         assert_eq!([is_served("a.test").await, is_served("x.w.test").await], expected, "{document}");

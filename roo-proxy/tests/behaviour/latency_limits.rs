@@ -7,9 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Response;
 use http_body_util::BodyExt;
-use roo_proxy::{
-    Explanation, InstanceState, InstanceView, LatencyLimit, LatencyLimits, ScaledService, Scheme, ServiceTable,
-};
+use roo_proxy::{Explanation, InstanceState, InstanceView, LatencyLimit, LatencyLimits, ScaledService, ServiceTable};
+use roo_route::Scheme;
 
 use crate::bench::{Bench, SOON};
 use crate::client::{Raw, field, full, get};

@@ -3,7 +3,8 @@
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use roo_proxy::{Config, Listeners, Proxy, RouteTable, Scheme};
+use roo_proxy::{Config, Listeners, Proxy, RouteTable};
+use roo_route::Scheme;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bench::{Bench, SOON, loopback, until};

@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use roo_proxy::{Config, ExplainRequest, IpNet, Scheme};
+use roo_proxy::{Config, ExplainRequest, IpNet};
+use roo_route::Scheme;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;

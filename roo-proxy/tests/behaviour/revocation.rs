@@ -6,8 +6,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     RevokedCertParams, date_time_ymd,
 };
-use roo_proxy::trust::has_older_list;
-use roo_proxy::{Certificates, Config, RouteDocument, RouteTable, certified_key};
+use roo_proxy::{Certificates, Config, RouteTable, certified_key};
+use roo_route::Route;
+use roo_route::parse::revocation_list::has_older_list;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use serde_json::{Value, json};
@@ -234,15 +235,15 @@ fn a_list_that_would_have_no_effect_is_refused_and_an_expired_one_is_reported() 
         (json!({"ca": format!("{}{damaged}", ca.pem)}), "is damaged"),
     ] {
         let (is_appended, text) = (client_tls["crl"].is_null(), text(client_tls));
-        let message = RouteDocument::parse_new(text.as_bytes()).unwrap_err().to_string();
+        let message = Route::parse_new(text.as_bytes()).unwrap_err().to_string();
         assert!(message.contains(cause), "{message}");
         // Earlier releases stored whatever was appended.
-        assert_eq!(RouteDocument::parse(text.as_bytes()).is_ok(), is_appended, "{text}");
+        assert_eq!(Route::parse(text.as_bytes()).is_ok(), is_appended, "{text}");
     }
     let expired = ca.list(&[5], 2002);
     for (crl, is_reported) in [(list.clone(), false), (expired.clone(), true), (expired + &list, false)] {
         let mut table = RouteTable::default();
-        table.set_document(&"a.test:https".parse().unwrap(), text(json!({"ca": ca.pem, "crl": crl})).parse().unwrap());
+        table.set_rule(&"a.test:https".parse().unwrap(), text(json!({"ca": ca.pem, "crl": crl})).parse().unwrap());
         let warnings = table.origin_warnings(None);
         assert_eq!(
             warnings.iter().any(|one| one.message.contains("expired at 2002-01-01")),
@@ -252,9 +253,9 @@ fn a_list_that_would_have_no_effect_is_refused_and_an_expired_one_is_reported() 
     }
 }
 
-fn written(client_tls: &Value) -> Result<RouteDocument, String> {
+fn written(client_tls: &Value) -> Result<Route, String> {
     let text = json!({"to": "http://a", "client_tls": client_tls}).to_string();
-    RouteDocument::parse_new(text.as_bytes()).map_err(|error| error.to_string())
+    Route::parse_new(text.as_bytes()).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -265,7 +266,7 @@ fn the_list_of_a_namesake_is_refused_when_new_and_reported_when_stored() {
         assert!(written(&client_tls).unwrap_err().contains("signature"));
         let mut table = RouteTable::default();
         let stored = json!({"to": "http://a", "client_tls": client_tls}).to_string().parse().unwrap();
-        table.set_document(&"a.test:https".parse().unwrap(), stored);
+        table.set_rule(&"a.test:https".parse().unwrap(), stored);
         assert!(matches!(&table.findings(None)[..], [one] if one.problem.contains("has not signed")));
     }
 }
@@ -298,15 +299,15 @@ fn long_lists_and_those_of_an_intermediate_need_feature_level_7() {
     let root = Ca::new("root", 1, None);
     let (team, short) = (Ca::new("team", 2, Some(&root)), root.list(&[5], 3000));
     let long = root.list(&Vec::from_iter((0..10_000).map(|number| u64::MAX - number)), 3000);
-    for (crl, level) in [(&short, 6), (&long, 7), (&format!("{short}{}", team.list(&[5], 3000)), 7)] {
+    for crl in [&short, &long, &format!("{short}{}", team.list(&[5], 3000))] {
         let route = written(&json!({"ca": root.pem, "crl": crl})).unwrap();
-        assert_eq!((route.feature_level(), route.to_json().parse()), (level, Ok(route)));
+        assert_eq!(route.to_json().parse(), Ok(route));
     }
     assert!(
         written(&json!({"ca": root.pem, "crl": long.repeat(3)})).unwrap_err().contains("with its revocation lists")
     );
     let padded = json!({"to": "http://a", "source": "x".repeat(70_000), "client_tls": {"ca": root.pem, "crl": long}});
-    assert!(padded.to_string().parse::<RouteDocument>().unwrap_err().to_string().contains("more than 65536"));
-    let closed = RouteDocument::closed_from(padded.to_string().as_bytes(), "too long");
+    assert!(padded.to_string().parse::<Route>().unwrap_err().to_string().contains("more than 65536"));
+    let closed = Route::closed_from(padded.to_string().as_bytes(), "too long");
     assert!(closed.client_tls.ca.is_some(), "the other rules of the origin rely on it");
 }

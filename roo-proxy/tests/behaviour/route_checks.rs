@@ -138,7 +138,7 @@ async fn a_route_for_many_hosts_is_checked_with_a_host_whose_root_has_worked_als
         let (upstream, checks) = application().await;
         let mut table = RouteTable::default();
         let mut route_to = |destination: String| {
-            table.set_document(&pattern.parse().unwrap(), destination.parse().unwrap());
+            table.set_rule(&pattern.parse().unwrap(), destination.parse().unwrap());
             bench.control.set_routes(table.clone());
         };
 

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use roo_proxy::{Config, DestinationHost, Endpoint, OwnTasks, ServiceTable};
+use roo_proxy::{Config, Endpoint, OwnTasks, ServiceTable};
+use roo_route::DestinationHost;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use percent_encoding::percent_decode_str;
 use roo_kv::Key;
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 
 use crate::api::ApiError;
 use crate::store::keys::{self, Access};

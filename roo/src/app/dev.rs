@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roo_kv::PutOptions;
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 
 use super::demo::Demo;
 use super::node::{Before, Node};

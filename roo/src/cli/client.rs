@@ -18,7 +18,7 @@ use http_body_util::{BodyExt, Collected, Full};
 use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use roo_kv::KEY_BYTES_MAX;
-use roo_proxy::parse::DurationError;
+use roo_route::parse::DurationError;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::nodes::FAILOVER_DELAY;
@@ -77,7 +77,7 @@ pub(crate) struct WithClient<C: Subcommand> {
 
 /// A duration in seconds, rounded up.
 pub(crate) fn whole_seconds(text: &str) -> Result<u64, DurationError> {
-    let duration = roo_proxy::parse::duration(text)?;
+    let duration = roo_route::parse::duration(text)?;
     Ok(duration.as_secs().saturating_add(u64::from(duration.subsec_nanos() > 0)))
 }
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use roo_kv::Secret;
-use roo_proxy::parse::PemBundle;
 use roo_proxy::trust::{self, Roots};
+use roo_route::parse::PemBundle;
 use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::TlsConnector;

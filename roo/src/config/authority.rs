@@ -7,8 +7,8 @@ use std::path::Path;
 use roo_acme::{
     AcmeConfig, Authority, Cas, ExternalAccount, LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING, Limits, Verifier,
 };
-use roo_proxy::parse::PemBundle;
 use roo_proxy::trust::{Roots, server_verifier};
+use roo_route::parse::PemBundle;
 
 use super::reader::Separator;
 use super::source::Surroundings;

@@ -1,6 +1,6 @@
 //! The dashboard's single sign-on.
 
-use roo_proxy::policy::PolicyName;
+use roo_route::policy::PolicyName;
 
 use super::reader::{Reader, Separator};
 use crate::input::quote;

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use roo_acme::AddressRecords;
-use roo_proxy::HostName;
+use roo_route::HostName;
 
 use super::source::Surroundings;
 use super::{Reader, challenge, words};

@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use roo_proxy::policy::{Cors, NamedPolicy};
+use roo_route::policy::{Cors, NamedPolicy};
 use serde_json::json;
 
 use super::{Reader, bounds, items};
@@ -60,5 +60,5 @@ fn cors(text: &str) -> Result<Option<Cors>, String> {
     let cors = json!({ "origins": origins, "credentials": !origins.contains(&"*"), "max_age": PREFLIGHT_MAX_AGE });
     let policy = NamedPolicy::parse(json!({ "cors": cors }).to_string().as_bytes())
         .map_err(|_| format!("invalid value {}: write origins such as https://app.example, or *", quote(text)))?;
-    Ok(policy.settings().cors.clone())
+    Ok(policy.settings().cors.as_deref().cloned())
 }

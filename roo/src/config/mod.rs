@@ -38,7 +38,8 @@ use std::time::Duration;
 
 use roo_acme::Authority;
 use roo_kv::{FEATURE_LEVEL, Secret, VotersMax};
-use roo_proxy::{AccessLog, HostName, IpNet, Limits, Machine, Timeouts, TraceContext};
+use roo_proxy::{AccessLog, IpNet, Limits, Machine, Timeouts, TraceContext};
+use roo_route::HostName;
 
 use crate::input::address::{self, dns_name, dns_server as resolver};
 pub(crate) use crate::input::duration;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use roo_proxy::outgoing::Settings;
-use roo_proxy::parse::PemBundle;
 use roo_proxy::trust::{Roots, server_verifier};
+use roo_route::parse::PemBundle;
 
 use super::Reader;
 

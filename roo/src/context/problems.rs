@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roo_proxy::HostPattern;
+use roo_route::HostPattern;
 use tokio::time::Instant;
 
 use crate::model::check::Check;

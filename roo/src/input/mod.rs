@@ -16,12 +16,12 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 /// Parses a duration such as `30s`, `1m30s` or `2d`; a bare number is seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    roo_proxy::parse::duration(text).map_err(|error| error.to_string())
+    roo_route::parse::duration(text).map_err(|error| error.to_string())
 }
 
 /// Parses a size such as `64k` or `512MB`; a bare number is bytes.
 pub(crate) fn size(text: &str) -> Result<u64, String> {
-    roo_proxy::parse::size(text).map_err(|error| error.to_string())
+    roo_route::parse::size(text).map_err(|error| error.to_string())
 }
 
 /// Parses `true`, `yes`, `on`, `1` and their opposites, in any case.

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -16,7 +16,8 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{self as otlp, ResourceSpans, ScopeSpans, SpanFlags, Status};
 use prost::Message;
-use roo_proxy::{Scheme, Span};
+use roo_proxy::Span;
+use roo_route::Scheme;
 
 use crate::config::OtlpConfig;
 

@@ -116,7 +116,7 @@ async fn the_schema_accepts_every_field_and_refuses_typos() -> Result<()> {
         "routes": { "a.test": "localhost:3000", "b.test": ["a:1", { "url": "b:1", "weight": 5 }], "c.test": { "client_tls": { "min_version": 1.3 } } },
         "x-base": {},
     })];
-    for field in roo_proxy::fields::root().children() {
+    for field in roo_route::fields::root().children() {
         valid.extend(
             field.examples().into_iter().map(|example| json!({ "routes": { "a.test": { field.name(): example } } })),
         );

@@ -1,7 +1,7 @@
 //! Generates the tables of the label reference, and checks the labels in the manual's YAML examples.
 
 use roo_docker::{Description, label_table, read_labels};
-use roo_proxy::fields;
+use roo_route::fields;
 
 use super::repository::{absolute, between, read};
 use crate::support::{Result, ensure};

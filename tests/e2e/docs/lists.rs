@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use roo_proxy::fields::{self, Field};
+use roo_route::fields::{self, Field};
 
 use super::repository::{between, read};
 use crate::support::cluster::Start;

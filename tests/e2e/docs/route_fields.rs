@@ -1,7 +1,7 @@
 //! Keeps the tables of the route document's reference equal to the table of fields.
 
 use anyhow::Context;
-use roo_proxy::fields::{self, Field, Kind, Section};
+use roo_route::fields::{self, Field, Kind, Section};
 
 use super::repository::{absolute, read};
 use crate::support::{Result, ensure};

@@ -221,7 +221,7 @@ async fn write_host_settings(node: &Node, name: &str) -> Result<Vec<String>> {
     ok(node, &["policy", "add", &policy, "--hosts", &covered, &maintenance, "--response-timeout", "5m"]).await?;
     node.route(&format!("{covered}:http"), "http://127.0.0.1:9").await?;
     node.route("*:http", r#"{"respond": {"status": 410, "body": "No such site"}}"#).await?;
-    let mut route = roo_proxy::fields::get("client_tls.crl").context("a field")?.example_document();
+    let mut route = roo_route::fields::get("client_tls.crl").context("a field")?.example_document();
     route["to"] = "http://127.0.0.1:9".into();
     route["headers"] = json!({ "request": { "set": { "x-method": "{method}" } } });
     route["certificate_issuer"] = "internal".into();

@@ -1,6 +1,6 @@
 //! Translates middlewares. One that may restrict access and cannot be translated closes its router.
 
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::json;
 
 use super::declared::{All, Label, Options, duration};

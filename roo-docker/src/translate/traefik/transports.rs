@@ -54,7 +54,7 @@ impl std::str::FromStr for Transports {
                 ("insecure", "") => "true",
                 ("insecure", _) | (_, "") => return None,
                 ("server-name", _) => value,
-                _ => roo_proxy::parse::duration(value).ok().map(|_| value)?,
+                _ => roo_route::parse::duration(value).ok().map(|_| value)?,
             };
             Some(((*label).to_owned(), value.to_owned()))
         };

@@ -11,27 +11,15 @@ mod v2;
 
 use std::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
+use roo_route::ProxyProtocol;
 
 pub(crate) use receive::receive;
 
-/// The version of the header that upstreams are sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ProxyProtocol {
-    /// A line of text.
-    V1,
-    /// Binary.
-    V2,
-}
-
-impl ProxyProtocol {
-    /// The header that stands before a connection made for a client's.
-    pub(crate) fn header(self, ends: &Ends) -> Vec<u8> {
-        match self {
-            ProxyProtocol::V1 => v1::write(ends),
-            ProxyProtocol::V2 => v2::write(ends),
-        }
+/// The header that starts an upstream connection for the client with these `ends`.
+pub(crate) fn header(version: ProxyProtocol, ends: &Ends) -> Vec<u8> {
+    match version {
+        ProxyProtocol::V1 => v1::write(ends),
+        ProxyProtocol::V2 => v2::write(ends),
     }
 }
 
@@ -92,7 +80,7 @@ pub fn fuzz(input: &[u8]) {
     assert_eq!(parse(&input[..length]), whole);
     let Some(ends) = ends.filter(|ends| ends.source.is_ipv4() == ends.destination.is_ipv4()) else { return };
     let ends = Ends { has_tls: false, ..ends };
-    for header in [ProxyProtocol::V1.header(&ends), ProxyProtocol::V2.header(&ends)] {
+    for header in [ProxyProtocol::V1, ProxyProtocol::V2].map(|version| header(version, &ends)) {
         assert_eq!(parse(&header), Ok(Some(Header { length: header.len(), ends: Some(ends) })));
     }
 }
@@ -122,7 +110,7 @@ mod tests {
             rest in proptest::collection::vec(any::<u8>(), 0..40),
         ) {
             let ends = Ends::new(source, destination);
-            let header = version.header(&ends);
+            let header = super::header(version, &ends);
             let is_mixed = ends.source.is_ipv4() != ends.destination.is_ipv4();
             let expected = Header { length: header.len(), ends: (!is_mixed).then_some(ends) };
             for end in 0..header.len() {

@@ -6,10 +6,9 @@
 
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue};
+use roo_route::policy::placeholders::{Piece, pieces};
+use roo_route::{HostPattern, Scheme};
 
-use crate::route::host::HostPattern;
-use crate::route::origin::Scheme;
-use crate::route::policy::placeholders::{Piece, pieces};
 use crate::router::Entry;
 use crate::upstream::Upstream;
 

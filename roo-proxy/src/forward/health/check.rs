@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use http::header::{CONTENT_TYPE, TE};
+use roo_route::policy::{Health, HealthProbe};
 use tokio::time::Instant;
 
 use super::grpc;
-use crate::fields::keys;
 use crate::forward::check_client::{self, CheckHeaders, CheckRequest, Http2Response, exact_host};
 use crate::forward::fastcgi::Script;
 use crate::forward::report::record_connect_error;
-use crate::route::policy::{Health, HealthProbe};
 use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::connect_failure::ConnectFailure;
@@ -121,7 +120,7 @@ fn request<'a>(entry: &'a Entry, settings: &Health, instance: &'a Instance, path
 
     let is_other_port = is_other_port(settings, instance);
     let mut headers = CheckHeaders::for_health(entry, upstream, public_host.as_deref(), path, AGENT, is_other_port);
-    headers.set(entry.route.get(keys::HEALTH_HEADERS));
+    headers.set(settings.headers.to_vec());
     if let Some(host) = own_host {
         headers.host = host;
     }

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
+use roo_route::DestinationHost;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::probe::{self, Confirmation, Probes, Target};
 use crate::forward::health::check;
 use crate::forward::{pick, wake};
-use crate::route::destination::DestinationHost;
 use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::group::Member;

@@ -21,7 +21,6 @@ use super::attempt::{Attempt, AttemptError};
 use super::blocked::unblock;
 use super::{Missed, PendingResponse, Sending, attended};
 use crate::codec::HeadEnd;
-use crate::fields::keys;
 use crate::forward::connect;
 use crate::forward::pick::{self, Picked};
 use crate::forward::upload::{Downstream, Upload};
@@ -228,7 +227,7 @@ impl<'a> Sending<'a> {
             interims: 0,
             interim_bytes: 0,
             needs_leave,
-            may_continue: needs_leave && !self.entry.route.get(keys::AWAIT_CONTINUE),
+            may_continue: needs_leave && !*self.entry.route.settings().await_continue,
             // Without a wait in between it is still the moment at which the request came.
             began: self.connect_by.map_or(self.outgoing.began, |_| Instant::now()),
             resumed: None,

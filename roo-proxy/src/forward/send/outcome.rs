@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use roo_route::Balance;
 use tokio::time::Instant;
 
 use super::attempt::{Attempt, AttemptError};
@@ -14,7 +15,6 @@ use crate::forward::{report, slow};
 use crate::message::failure::Failure;
 use crate::message::grpc;
 use crate::net::deadline::Phase;
-use crate::route::Balance;
 use crate::telemetry::event::Event;
 use crate::upstream::connection::ConnectError;
 use crate::upstream::instance::{Cause, Chosen};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use http::header::SET_COOKIE;
+use roo_route::policy::HashBy;
 
 use super::{Decision, Policy};
 use crate::codec::Request;
@@ -13,7 +14,6 @@ use crate::message::cookie::{cookie, cookies};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy::HashBy;
 use crate::router::Entry;
 use crate::upstream::affinity::{STICKY_PREFIX, stable_hash};
 use crate::upstream::group::Member;
@@ -34,7 +34,7 @@ struct Cookie {
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings();
-    let cookie = settings.sticky.as_ref().zip(entry.sticky_cookie()).map(|(sticky, name)| {
+    let cookie = settings.sticky.on().zip(entry.sticky_cookie()).map(|(sticky, name)| {
         let origin = entry.key.as_ref().map_or_else(|| entry.origin.clone(), |key| key.origin.to_string().into());
         let age = sticky.max_age.map(|age| format!("; Max-Age={}", age.as_secs())).unwrap_or_default();
         let same_site = if settings.cors.as_ref().is_some_and(|cors| cors.credentials) { "None" } else { "Lax" };

@@ -9,6 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
 use ipnet::IpNet;
+use roo_route::policy::{self, duration_text};
 
 use super::rate_limit::{RATE_LIMITED, address_key, refuse};
 use super::{Decision, Policy};
@@ -17,8 +18,6 @@ use crate::message::failure::Refusal;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy::ban::BanSettings;
-use crate::route::policy::duration_text;
 use crate::router::Entry;
 use crate::router::spelling::{below, canonical, cleaned};
 use crate::worker::admission::bans::{BANNED, BanCause, BanRequest};
@@ -29,9 +28,9 @@ const TRAP: Refusal =
     Refusal { status: StatusCode::FORBIDDEN, reason: "trap-path", message: "this path is not allowed" };
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let mut settings = BanSettings::of(&entry.route)?;
-    settings.paths = settings.paths.iter().map(|path| canonical(path.as_bytes())).collect();
+    let settings = entry.route.settings().ban.as_deref()?.clone();
     Some(Box::new(Ban {
+        traps: settings.paths.iter().map(|path| canonical(path.as_bytes())).collect(),
         settings,
         failures: OnceLock::new(),
         cross_site_failures: OnceLock::new(),
@@ -43,7 +42,9 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
 pub(super) struct NeedsLogin;
 
 struct Ban {
-    settings: BanSettings,
+    settings: policy::Ban,
+    /// The trap paths, in canonical spelling.
+    traps: Vec<String>,
     /// Admits one failure less than `after`. Set by the first failure.
     failures: OnceLock<Arc<Limiter>>,
     /// A link with a password in it must not get a visitor banned, and a header must not buy unlimited guesses. So wrong
@@ -55,26 +56,28 @@ struct Ban {
 
 impl Policy for Ban {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        let BanSettings { after, on_auth, statuses, paths, duration, is_dry_run } = &self.settings;
-        let scope = if explainer.entry.route.is_scoped() { " from this route" } else { "" };
+        let Ban { settings, traps, .. } = self;
+        let scope = if *explainer.entry.route.scoped { " from this route" } else { "" };
         let bans = format!(
             "{} a client{scope} for {}",
-            if *is_dry_run { "would ban" } else { "bans" },
-            duration_text(*duration)
+            if *settings.dry_run { "would ban" } else { "bans" },
+            duration_text(settings.duration)
         );
-        if !paths.is_empty() {
-            explainer.effect("ban.paths", format!("{bans} that requests {}", listed(paths)));
-            if !is_dry_run && self.trap(explainer.request).is_some() {
+        if !traps.is_empty() {
+            explainer.effect("ban.paths", format!("{bans} that requests {}", listed(traps)));
+            if !*settings.dry_run && self.trap(explainer.request).is_some() {
                 explainer.refuse(&TRAP);
             }
         }
-        let statuses = statuses.iter().map(|range| match (range.start(), range.end()) {
+        let statuses = settings.statuses().map(|range| match (range.start(), range.end()) {
             (first, last) if first == last => format!("status {first}"),
             (first, last) => format!("status {first}-{last}"),
         });
-        let failures: Vec<_> = on_auth.then(|| "wrong credentials".to_owned()).into_iter().chain(statuses).collect();
+        let failures: Vec<_> =
+            settings.counts_auth().then(|| "wrong credentials".to_owned()).into_iter().chain(statuses).collect();
         if !failures.is_empty() {
-            let (count, period) = (after.0, duration_text(after.1));
+            let (count, period) = settings.failures_per_period();
+            let period = duration_text(period);
             explainer.response_effect(
                 "ban.after",
                 format!("{bans} after {count} failures per {period}: {}", listed(&failures)),
@@ -95,13 +98,13 @@ impl Policy for Ban {
             }
             None => self.cross_site_wait(context).map(|wait| refuse(context, &RATE_LIMITED, wait)),
         };
-        refusal.filter(|_| !self.settings.is_dry_run).map_or(Decision::Continue, Decision::Reply)
+        refusal.filter(|_| !*self.settings.dry_run).map_or(Decision::Continue, Decision::Reply)
     }
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
         let Some(trigger) = self.failure(context, response) else { return };
         let Some(client) = bannable(context) else { return };
-        let (count, period) = self.settings.after;
+        let (count, period) = self.settings.failures_per_period();
         if trigger == "auth" && may_be_cross_site(context) {
             let _ = self.cross_site_failures(context).admit(key(client));
             return;
@@ -118,13 +121,13 @@ impl Policy for Ban {
 
 impl Ban {
     fn cross_site_failures(&self, context: &RequestContext<'_>) -> &Limiter {
-        let (count, period) = self.settings.after;
+        let (count, period) = self.settings.failures_per_period();
         self.cross_site_failures.get_or_init(|| limiter(context, Rate::of_failures(count, period, count)))
     }
 
     /// How long the client must wait before it may send credentials from another site again.
     fn cross_site_wait(&self, context: &RequestContext<'_>) -> Option<Duration> {
-        if !(self.settings.on_auth && has_credentials(context) && may_be_cross_site(context)) {
+        if !(self.settings.counts_auth() && has_credentials(context) && may_be_cross_site(context)) {
             return None;
         }
         self.cross_site_failures(context).wait(key(bannable(context)?))
@@ -133,7 +136,7 @@ impl Ban {
     fn trap(&self, request: &Request<'_>) -> Option<&str> {
         let path = request.path.split('?').next()?;
         let path: Cow<'_, str> = if path.contains('%') { canonical(path.as_bytes()).into() } else { path.into() };
-        let find = |path: &str| self.settings.paths.iter().map(String::as_str).find(|trap| below(path, trap).is_some());
+        let find = |path: &str| self.traps.iter().map(String::as_str).find(|trap| below(path, trap).is_some());
         find(&path).or_else(|| cleaned(&path).iter().find_map(|path| find(path)))
     }
 
@@ -144,7 +147,7 @@ impl Ban {
                 return None;
             }
             let has_credentials = has_credentials(context);
-            if has_credentials && self.settings.on_auth && !self.repeats_token(context) {
+            if has_credentials && self.settings.counts_auth() && !self.repeats_token(context) {
                 return Some("auth");
             }
             // Every browser gets a challenge before it asks for the password.
@@ -152,7 +155,7 @@ impl Ban {
                 return None;
             }
         }
-        let is_listed = self.settings.statuses.iter().any(|range| range.contains(&response.status));
+        let is_listed = self.settings.statuses().any(|range| range.contains(&response.status));
         (is_listed && (!is_from_browser(context) || is_from_own_page(context))).then_some("status")
     }
 
@@ -161,7 +164,9 @@ impl Ban {
         let mut values = context.request.fields.of_kind(Kind::Authorization);
         let (Some(token), None) = (values.next().filter(|value| !is_basic(value)), values.next()) else { return false };
         let hash = digest(&SHA256, &[&key(context.client_ip().to_canonical()).to_be_bytes()[..], token].concat());
-        let tokens = self.tokens.get_or_init(|| limiter(context, Rate::of_failures(1, self.settings.after.1, 1)));
+        let tokens = self
+            .tokens
+            .get_or_init(|| limiter(context, Rate::of_failures(1, self.settings.failures_per_period().1, 1)));
         hash.as_ref().first_chunk().is_some_and(|key| tokens.admit(u64::from_be_bytes(*key)).is_err())
     }
 
@@ -174,8 +179,8 @@ impl Ban {
             trigger,
             reason,
             duration: self.settings.duration,
-            is_dry_run: self.settings.is_dry_run,
-            is_route_only: context.entry.route.is_scoped(),
+            is_dry_run: *self.settings.dry_run,
+            is_route_only: *context.entry.route.scoped,
         };
         let _ = context.client.worker.shared.admission.bans.requests.try_send(request);
     }

@@ -7,6 +7,7 @@ use http::header::{
     ACCESS_CONTROL_REQUEST_METHOD, VARY,
 };
 use http::{HeaderValue, Response, StatusCode};
+use roo_route::policy;
 
 use super::{Decision, Policy};
 use crate::codec::Request;
@@ -15,7 +16,6 @@ use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy;
 use crate::router::Entry;
 
 const ORIGIN_DENIED: Refusal = Refusal {
@@ -36,7 +36,7 @@ struct Cors {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    entry.route.settings().cors.as_ref().map(of)
+    entry.route.settings().cors.as_deref().map(of)
 }
 
 pub(super) fn of(cors: &policy::Cors) -> Box<dyn Policy> {

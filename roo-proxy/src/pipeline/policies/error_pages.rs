@@ -9,11 +9,11 @@ use http::header::{
     ACCEPT, ACCEPT_LANGUAGE, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_RANGE, CONTENT_TYPE,
 };
 use http::{HeaderName, HeaderValue, Response, StatusCode};
+use roo_route::policy::{ErrorPage, ServiceUrl, error_page_service};
 
 use super::maintenance::MAINTENANCE;
 use super::{Decision, Policy, Replacement};
 use crate::codec::{Field, Kind};
-use crate::fields::keys;
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::failure::Failure;
 use crate::message::grpc;
@@ -21,8 +21,6 @@ use crate::message::local_reply::{Form, ROO_ERROR};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy::{ErrorPage, error_page_service};
-use crate::route::url::ServiceUrl;
 use crate::router::Entry;
 use crate::router::index::UNKNOWN_PATH;
 
@@ -56,8 +54,8 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
             Source::Service { client: Arc::new(SubrequestClient::new(entry, &destination)), path_and_query }
         }
     };
-    let browsers_only = entry.route.get(keys::ERROR_PAGES_BROWSERS_ONLY);
-    let own_only = entry.route.get(keys::ERROR_PAGES_OWN_ONLY);
+    let browsers_only = *settings.browsers_only;
+    let own_only = *settings.own_only;
     let answers_404 = !entry.route.has_content() && settings.covers(404);
     Some(Box::new(ErrorPages { statuses: settings.status.clone(), source, browsers_only, own_only, answers_404 }))
 }
@@ -124,7 +122,7 @@ fn asks_for_upgrade(head: &ResponseHead<'_>) -> bool {
 }
 
 fn has_maintenance_message(context: &RequestContext<'_>, head: &ResponseHead<'_>) -> bool {
-    context.entry.route.settings().maintenance.as_ref().is_some_and(|maintenance| maintenance.message.is_some())
+    context.entry.route.settings().maintenance.on().is_some_and(|maintenance| maintenance.message.is_some())
         && head.header(&ROO_ERROR).any(|reason| reason == MAINTENANCE.reason.as_bytes())
 }
 

@@ -2,12 +2,12 @@
 
 use http::header::COOKIE;
 use http::{HeaderName, HeaderValue};
+use roo_route::policy::HeaderRules;
+use roo_route::policy::placeholders::{Piece, pieces};
 
 use crate::message::cookie;
 use crate::message::header_edits::HeaderEdits;
 use crate::pipeline::context::RequestContext;
-use crate::route::policy::HeaderRules;
-use crate::route::policy::placeholders::{Piece, pieces};
 
 /// Of all values of one direction. A value can repeat a large request header many times.
 const BYTES_MAX: usize = 64 * 1024;

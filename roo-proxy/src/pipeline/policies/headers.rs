@@ -2,17 +2,16 @@
 
 use http::header::{CACHE_CONTROL, LOCATION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderName, HeaderValue, StatusCode};
+use roo_route::policy::{HeaderRules, Hsts, duration_text};
 
 use super::header_values::Templates;
 use super::{Decision, Policy};
-use crate::fields::keys;
 use crate::message::failure::Failure;
 use crate::message::header_edits::{HeaderEdits, SharedEdits};
 use crate::message::local_reply::ROO_ERROR;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy::{HeaderRules, Hsts, duration_text};
 use crate::router::Entry;
 
 const TOO_LONG: Failure = Failure::BadRequest { why: "the headers that the route copies are too long" };
@@ -38,13 +37,13 @@ struct EditHeaders {
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings();
-    let response_defaults = entry.route.get(keys::RESPONSE_HEADER_DEFAULTS);
-    if settings.headers.is_none() && settings.hsts.is_none() && response_defaults.is_empty() {
+    if settings.headers.is_none() && !settings.hsts.is_on() {
         return None;
     }
     let mut headers = settings.headers.clone().unwrap_or_default();
-    let hsts = settings.hsts.as_ref().and_then(hsts_value);
-    let wide = settings.hsts.as_ref().filter(|hsts| hsts.include_subdomains || hsts.preload);
+    let response_defaults = headers.response.default.to_vec();
+    let hsts = settings.hsts.on().and_then(hsts_value);
+    let wide = settings.hsts.on().filter(|hsts| hsts.include_subdomains || hsts.preload);
     let alias_hsts = wide.and_then(|hsts| hsts_value(&Hsts { max_age: hsts.max_age, ..Hsts::default() }));
     let edits_location =
         headers.response.edits(&LOCATION) || response_defaults.iter().any(|(name, _)| name == LOCATION);
@@ -56,8 +55,8 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         https_response: hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
         alias_response: alias_hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
         response_defaults,
-        keeps_no_store: entry.route.has(keys::OIDC),
-        has_fixed_location: edits_location && entry.route.has(keys::RESPOND_STATUS),
+        keeps_no_store: entry.route.settings().oidc().is_some(),
+        has_fixed_location: edits_location && settings.respond.is_some(),
     }))
 }
 
@@ -74,7 +73,7 @@ impl Policy for EditHeaders {
             let names = listed(&Vec::from_iter(self.response_defaults.iter().map(|(name, _)| name)));
             explainer.response_effect("headers.response.default", format!("sets {names} unless the upstream does"));
         }
-        if let Some(age) = settings.hsts.as_ref().map(|hsts| duration_text(hsts.max_age)) {
+        if let Some(age) = settings.hsts.on().map(|hsts| duration_text(hsts.max_age)) {
             explainer.response_effect("hsts", format!("tells browsers to use only HTTPS for {age}"));
         }
     }
@@ -113,8 +112,10 @@ impl Policy for EditHeaders {
         if is_uncached {
             response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
-        if self.has_fixed_location {
-            undo_location_edit_unless_fixed(response, context.entry.route.get(keys::RESPOND_STATUS));
+        if self.has_fixed_location
+            && let Some(respond) = &context.entry.route.settings().respond
+        {
+            undo_location_edit_unless_fixed(response, respond.status);
         }
     }
 }

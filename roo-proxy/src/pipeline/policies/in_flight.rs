@@ -5,11 +5,12 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use roo_route::policy::duration_text;
+
 use super::{Decision, Policy, counters};
 use crate::forward::wake;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
-use crate::route::policy::duration_text;
 use crate::router::Entry;
 use crate::router::metrics::WaitReason;
 use crate::upstream::queue::{Queue, TOO_MANY, WaitList};
@@ -24,7 +25,7 @@ pub(super) fn compile_after_cache(entry: &Entry) -> Option<Box<dyn Policy>> {
 
 /// The limit protects the upstream, which a hit does not need.
 fn follows_cache(entry: &Entry) -> bool {
-    entry.route.has_cache() && !entry.upstreams.list.is_empty()
+    entry.route.settings().cache.is_on() && !entry.upstreams.list.is_empty()
 }
 
 fn limit(entry: &Entry) -> Option<Box<dyn Policy>> {

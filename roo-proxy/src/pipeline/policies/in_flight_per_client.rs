@@ -6,7 +6,6 @@ use http::StatusCode;
 
 use super::rate_limit::{address_key, refuse};
 use super::{Decision, Policy};
-use crate::fields::keys;
 use crate::message::failure::Refusal;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
@@ -25,7 +24,7 @@ struct InFlightPerClient {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let max = entry.route.get(keys::MAX_IN_FLIGHT_PER_CLIENT)?;
+    let max = entry.route.settings().max_in_flight_per_client?;
     Some(Box::new(InFlightPerClient { max }))
 }
 

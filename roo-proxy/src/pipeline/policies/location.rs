@@ -2,13 +2,12 @@
 
 use http::HeaderValue;
 use http::header::{HOST, LOCATION, REFRESH};
+use roo_route::Scheme;
 
 use super::Policy;
-use crate::fields::keys;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
-use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::rewrite::public_path;
 use crate::router::spelling::below;
@@ -18,7 +17,7 @@ use crate::upstream::instance::Instance;
 struct RewriteLocation;
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    entry.route.get(keys::REWRITE_LOCATION).then(|| Box::new(RewriteLocation) as _)
+    entry.route.settings().rewrite_location.then(|| Box::new(RewriteLocation) as _)
 }
 
 impl Policy for RewriteLocation {
@@ -32,7 +31,7 @@ impl Policy for RewriteLocation {
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
         let Some(instance) = response.instance else { return };
         // That setting changes the path of `Location` afterwards.
-        let strips = context.entry.route.settings().strip_prefix.as_ref().is_some_and(|strip| strip.location);
+        let strips = context.entry.route.settings().strip_prefix.on().is_some_and(|strip| strip.location);
         let keeps_path = strips && !context.entry.prefix().is_root();
         for name in [LOCATION, REFRESH] {
             let changed = response.header(&name).next().and_then(|value| {
@@ -76,7 +75,7 @@ fn public(url: &str, context: &RequestContext<'_>, instance: &Instance, keeps_pa
         return Some(origin + target);
     }
     let (path, query) = target.split_at(target.find(['?', '#', '\'', '"']).unwrap_or(target.len()));
-    let is_stripped = context.entry.route.settings().strip_prefix.is_some();
+    let is_stripped = context.entry.route.settings().strip_prefix.is_on();
     let prefix = context.entry.stripped_prefix().map_or("", |prefix| prefix.without_final_slash());
     let path = format!("{prefix}{}", below(path, &instance.upstream.destination.path)?);
     let path = (names_upstream && !is_stripped).then(|| before_rewrite(&path, context)).flatten().unwrap_or(path);

@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::RETRY_AFTER;
+use roo_route::policy::{Maintenance, duration_text};
 use tokio::sync::Semaphore;
 
 use super::{Decision, Policy};
-use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
 use crate::net::client_address::{ClientAddress, Grant};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::reroute::reroute_request;
 use crate::pipeline::routing::RouteAction;
-use crate::route::policy::{Maintenance, duration_text};
 use crate::router::Entry;
 
 pub(super) const MAINTENANCE: Refusal = Refusal {
@@ -33,8 +32,8 @@ struct MaintenanceMode {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings = entry.route.settings().maintenance.clone()?;
-    let retry_after = entry.route.get(keys::MAINTENANCE_RETRY_AFTER);
+    let settings = entry.route.settings().maintenance.on()?.clone();
+    let retry_after = settings.retry_after_or_default();
     Some(Box::new(MaintenanceMode { settings, retry_after, places: Semaphore::new(HELD_MAX) }))
 }
 
@@ -85,7 +84,7 @@ impl MaintenanceMode {
 async fn next_route(context: &RequestContext<'_>) -> Result<RouteAction, Failure> {
     let mut changes = context.client.worker.shared.routes_changed.subscribe();
     let holds = |entry: &Entry| {
-        let maintenance = entry.route.settings().maintenance.as_ref();
+        let maintenance = entry.route.settings().maintenance.on();
         maintenance.is_some_and(|settings| settings.hold.is_some() && !is_exempt(settings, context.client_address()))
     };
     // Routing again at once would draw among weighted rules a second time.

@@ -2,13 +2,13 @@
 
 use http::StatusCode;
 use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
+use roo_route::Route;
 
 use super::{Chain, Decision, Policy, cors, rate_limit};
 use crate::config::Config;
 use crate::message::failure::Refusal;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
-use crate::route::RouteDocument;
 use crate::router::Entry;
 
 /// Clients of the original Roo know the message.
@@ -23,7 +23,7 @@ pub(super) fn compile(entry: &Entry, config: &Config) -> Chain {
 }
 
 /// A route with restricted access does not: other sites could read it through the browser of a client that is admitted.
-fn takes_default_cors(route: &RouteDocument) -> bool {
+fn takes_default_cors(route: &Route) -> bool {
     let settings = route.settings();
     let edits_cors = settings.headers.as_ref().is_some_and(|headers| {
         let edits = &headers.response;

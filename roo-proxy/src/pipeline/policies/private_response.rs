@@ -9,7 +9,6 @@ use http::{HeaderName, HeaderValue};
 
 use super::Policy;
 use crate::codec::Field;
-use crate::fields::keys;
 use crate::message::cache_control::{is_named, split_outside_quotes};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
@@ -25,7 +24,7 @@ static PRIVATE: Field<'static> = Field::constant(b"cache-control", b"private", b
 struct PrivateResponse(AdmittedBy);
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let admitted_by = AdmittedBy::of(entry).filter(|_| !entry.route.get(keys::CDN_CACHE))?;
+    let admitted_by = AdmittedBy::of(entry).filter(|_| !*entry.route.cdn_cache)?;
     Some(Box::new(PrivateResponse(admitted_by)))
 }
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
+use roo_route::policy::{LimitBy, LimitScope, RateLimit, duration_text};
 
 use super::{Decision, Policy, counters};
 use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
-use crate::route::policy::{LimitBy, LimitScope, RateLimit, duration_text};
 use crate::router::Entry;
 use crate::worker::rate::cluster::LimitId;
 use crate::worker::rate::{Limiter, Rate};

@@ -5,7 +5,6 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 
 use super::{Decision, Policy};
-use crate::fields::keys;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::router::Entry;
@@ -17,12 +16,11 @@ struct Respond {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let route = &entry.route;
-    // Its default is stored, so every `respond` has it.
-    let status = route.has(keys::RESPOND_STATUS).then(|| route.get(keys::RESPOND_STATUS))?;
-    let body = Bytes::from(route.get(keys::RESPOND_BODY).unwrap_or_default());
-    let media_type = (!body.is_empty() || route.has(keys::RESPOND_TYPE)).then(|| route.get(keys::RESPOND_TYPE));
-    Some(Box::new(Respond { status, media_type, body }))
+    let settings = entry.route.settings().respond.as_ref()?;
+    let body = Bytes::from(settings.body.clone().unwrap_or_default());
+    let has_type = !body.is_empty() || settings.media_type.is_set();
+    let media_type = has_type.then(|| HeaderValue::clone(&settings.media_type));
+    Some(Box::new(Respond { status: settings.status, media_type, body }))
 }
 
 impl Policy for Respond {

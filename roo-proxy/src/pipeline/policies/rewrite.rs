@@ -2,6 +2,7 @@
 
 use http::header::{LOCATION, SET_COOKIE};
 use http::{HeaderName, HeaderValue, StatusCode};
+use roo_route::PathPrefix;
 
 use super::{Decision, Policy, redirect};
 use crate::codec::{Kind, Request};
@@ -9,7 +10,6 @@ use crate::message::local_reply::Form;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
-use crate::route::key::PathPrefix;
 use crate::router::Entry;
 use crate::router::rewrite::rewritten;
 use crate::router::spelling::below;
@@ -35,7 +35,7 @@ impl Policy for Rewrites {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let settings = explainer.entry.route.settings();
         let prefix = explainer.entry.stripped_prefix();
-        if let Some((strip, prefix)) = settings.strip_prefix.as_ref().zip(prefix) {
+        if let Some((strip, prefix)) = settings.strip_prefix.on().zip(prefix) {
             let location = if strip.location { "; adds it to Location" } else { "" };
             let cookies = if strip.cookie_path { "; adds it to cookie paths" } else { "" };
             let bare = prefix.without_final_slash();
@@ -85,7 +85,7 @@ impl Policy for Rewrites {
     }
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
-        let strip = context.entry.route.settings().strip_prefix.as_ref().filter(|_| self.prefix.is_some());
+        let strip = context.entry.route.settings().strip_prefix.on().filter(|_| self.prefix.is_some());
         let (Some(strip), Some(instance)) = (strip, response.instance) else { return };
         let prefix = context.entry.stripped_prefix().map_or("", PathPrefix::without_final_slash);
         let mount = Mount { prefix, base: &instance.upstream.destination.path };

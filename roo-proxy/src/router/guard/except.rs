@@ -1,10 +1,11 @@
 //! The limits of a policy's `except`. In the examples the policy has a login, and the request is for `a.test`. The
 //! [parent module](super) explains their terms.
 
+use roo_route::fastcgi::SCRIPT_SUFFIX;
+use roo_route::policy::Exceptions;
+
 use super::{AliasKind, GuardCheck};
-use crate::fields::keys;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
-use crate::route::policy::Exceptions;
+use crate::router::client_lists::excepts_client;
 use crate::router::rewrite::rewritten;
 use crate::router::spelling::{TargetScan, any_reading, below};
 use crate::router::upstream_guard::rewritten_prefix;
@@ -16,7 +17,7 @@ impl GuardCheck<'_> {
     /// - Refused: `/healthz/../admin` from 198.51.100.7.
     /// - Admitted: `/healthz/../admin` from 192.168.1.7.
     pub(super) fn is_excepted(&self, exceptions: &Exceptions, via: AliasKind, path: Option<&str>) -> bool {
-        exceptions.has_client(self.facts.client)
+        excepts_client(exceptions, self.facts.client)
             || path.is_some_and(|path| exceptions.has_path(path))
             || self.is_page_of_named_host(exceptions, via)
     }
@@ -65,7 +66,7 @@ impl GuardCheck<'_> {
     fn is_rewritten_to_front_script(&self, changed: &str) -> bool {
         let route = &self.entry.route;
         route.is_fastcgi()
-            && changed[1..] == route.get(keys::FASTCGI_INDEX)
+            && changed[1..] == **route.settings().fastcgi.index
             && !self.facts.target.canonical().contains(SCRIPT_SUFFIX)
     }
 

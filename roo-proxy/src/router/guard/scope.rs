@@ -2,8 +2,9 @@
 //!
 //! `scope.md` beside this file has an example for each kind of path and guard, and a test sends each of them.
 
+use roo_route::Access;
+
 use super::{AliasKind, GuardCheck};
-use crate::route::Access;
 use crate::router::choice::{Choice, Member};
 use crate::router::upstream_guard::is_same_upstream;
 

@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use crate::route::destination::{Destination, DestinationHost};
+use roo_route::{Destination, DestinationHost};
+
 use crate::router::rules::Rule;
 use crate::router::spelling::below;
 

@@ -1,8 +1,9 @@
 //! Rules that serve requests which another rule of the host blocks with a fixed error.
 
+use roo_route::RuleKey;
+
 use super::backend::share_backend;
 use super::opening;
-use crate::route::key::RuleKey;
 use crate::router::conditions::tests_path;
 use crate::router::overlap::{is_within, literal_start, precedes};
 use crate::router::rules::{Rule, Rules};

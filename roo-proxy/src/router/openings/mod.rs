@@ -7,11 +7,12 @@ mod blocks;
 mod no_auth;
 mod second_names;
 
+use roo_route::{HostName, HostPattern};
+
 use super::inheritance::InheritanceEffect;
 use super::rules::{Rule, Rules};
 use super::warnings::forwards;
 use super::{RouteTable, RuleFinding};
-use crate::route::host::{HostName, HostPattern};
 
 impl RouteTable {
     /// The openings in which the rules of these hosts take part.

@@ -1,9 +1,9 @@
 //! What a rule with `"auth": "none"` lifts besides the login.
 
+use roo_route::{HostPattern, Scheme};
+
 use super::backend::share_backend;
 use super::opening;
-use crate::route::host::HostPattern;
-use crate::route::origin::Scheme;
 use crate::router::overlap::{is_twin, precedes};
 use crate::router::rules::{Rule, Rules};
 use crate::router::warnings::{forwards, is_login};

@@ -2,10 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use roo_route::{HostPattern, Scheme};
+
 use super::backend::{Backend, backends, share_backend};
 use super::opening;
-use crate::route::host::HostPattern;
-use crate::route::origin::Scheme;
 use crate::router::conditions::client_lists;
 use crate::router::overlap::is_within;
 use crate::router::rules::Rule;

@@ -23,7 +23,6 @@ use http::header::ALT_SVC;
 use tokio::time::Instant;
 
 use crate::codec::{self, Framing, Request};
-use crate::fields::keys;
 use crate::forward::{Body, FinalHead, Outgoing, PendingResponse, Routed, SendError, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
@@ -217,7 +216,7 @@ impl<D: Responder> Exchange<'_, D> {
         entry: &Entry,
         run: Option<&PolicyRun<'_>>,
     ) -> impl Future<Output = ()> {
-        let closes_idle = !entry.route.get(keys::KEEP_WEBSOCKETS);
+        let closes_idle = !*entry.route.settings().keep_websockets;
         let tunnel = boxed(|| self.downstream.tunnel(self.client, self.record, *answered, closes_idle));
         while_admitted(self.client, self.request, run, tunnel)
     }

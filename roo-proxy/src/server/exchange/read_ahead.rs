@@ -7,14 +7,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use roo_route::Route;
+use roo_route::policy::Buffering;
 use tokio::io::AsyncRead;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::codec::{Decoder, Framing, Malformed, Step};
 use crate::net::buffer::poll_more;
 use crate::net::spool::{Full, Purpose, SMALL_BODY_BYTES, Spool, Storage};
-use crate::route::RouteDocument;
-use crate::route::buffering::Buffering;
 use crate::upstream::connection::{BodyReader, Connection};
 use crate::worker::client::Client;
 
@@ -40,7 +40,7 @@ pub(super) fn permit(connection: &Client) -> Option<Permit> {
 }
 
 /// How far a response may be read ahead; 0 for not at all.
-pub(super) fn limit(route: &RouteDocument, framing: Framing, is_media: bool) -> u64 {
+pub(super) fn limit(route: &Route, framing: Framing, is_media: bool) -> u64 {
     match (route.response_buffering(), framing) {
         (Buffering::Small, _) if is_media => 0,
         (Buffering::Small, Framing::Length(length @ ..=SMALL_BYTES_MAX)) => length,

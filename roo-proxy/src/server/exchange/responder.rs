@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
+use roo_route::Route;
 
 use crate::codec::{Decoder, Framing, Malformed, Request, Response};
 use crate::forward::buffer::BufferedBody;
@@ -12,7 +13,6 @@ use crate::forward::{BodyRules, Downstream, More, PendingResponse};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::pipeline::TransformedBody;
-use crate::route::RouteDocument;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
 use crate::worker::client::Client;
@@ -33,7 +33,7 @@ pub(crate) trait Responder: Downstream {
     fn is_truncated(&self) -> bool;
 
     /// The request phase has passed, and has set these rules for the request body.
-    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, route: &RouteDocument);
+    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, route: &Route);
 
     fn body_rules(&self) -> Option<Rc<BodyRules>>;
 

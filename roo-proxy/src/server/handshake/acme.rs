@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_route::{HostName, Scheme};
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -14,8 +15,6 @@ use tokio::io::AsyncWriteExt;
 use tokio_rustls::server::StartHandshake;
 
 use crate::net::stream::Stream;
-use crate::route::host::HostName;
-use crate::route::origin::Scheme;
 use crate::telemetry::metrics::Handshake;
 use crate::worker::Worker;
 

@@ -3,13 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use roo_route::HostName;
 use rustls::ServerConfig;
 use rustls::server::ClientHello;
 use rustls::sign::SingleCertAndKey;
 
 use super::route_of;
 use crate::codec::proxy_protocol::Ends;
-use crate::route::host::HostName;
 use crate::router::Entry;
 use crate::tls::certificate::Served;
 use crate::worker::shared::Shared;

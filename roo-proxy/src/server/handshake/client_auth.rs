@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_route::RuleKey;
 use rustls::CertificateError;
 use tokio::task::JoinSet;
 
 use crate::net::log_throttle::LogThrottle;
-use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::tls::{ClientCertificate, Secured};
 use crate::worker::shared::Shared;

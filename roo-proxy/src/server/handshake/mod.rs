@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use roo_route::{HostName, HostPattern, Scheme};
 use rustls::ServerConfig;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
@@ -24,8 +25,6 @@ use crate::net::budget::Memory;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::handshake_share;
 use crate::net::stream::Stream;
-use crate::route::host::{HostName, HostPattern};
-use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Handshake;

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use roo_route::HostName;
 use rustls::server::Acceptor;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
@@ -10,7 +11,6 @@ use tokio_rustls::LazyConfigAcceptor;
 use super::{certificate, client_auth, refuse};
 use crate::net::handshake_share;
 use crate::net::stream::Stream;
-use crate::route::host::HostName;
 use crate::router::Entry;
 use crate::telemetry::metrics::Handshake;
 use crate::tls::Secured;

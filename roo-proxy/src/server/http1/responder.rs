@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use http::HeaderMap;
+use roo_route::Route;
 use tokio::time::Instant;
 
 use super::AfterResponse;
@@ -25,7 +26,6 @@ use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::net::deadline::Phase;
 use crate::net::stream::Wire;
 use crate::pipeline::TransformedBody;
-use crate::route::RouteDocument;
 use crate::server::exchange::{Abort, LocalResponse, Responder, UpstreamResponse};
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::{Connection, UpstreamStream};
@@ -126,9 +126,9 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
     }
 
     #[inline(always)]
-    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, route: &RouteDocument) {
+    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, route: &Route) {
         (self.body_rules, self.skips_disconnect_check, self.closed) = (body_rules, true, None);
-        self.passes_interim = route.passes_interim_responses();
+        self.passes_interim = *route.settings().interim_responses;
     }
 
     fn body_rules(&self) -> Option<Rc<BodyRules>> {

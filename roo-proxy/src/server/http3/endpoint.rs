@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quinn::{EndpointConfig, Incoming, TokioRuntime};
+use roo_route::Scheme;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
@@ -20,7 +21,6 @@ use super::socket::Socket;
 use crate::codec::proxy_protocol::Ends;
 use crate::net::deadline::Phase;
 use crate::net::handshake_share;
-use crate::route::origin::Scheme;
 use crate::server::connection::{peer, record_protocol, track_connection};
 use crate::telemetry::http3::Http3Counters;
 use crate::telemetry::metrics::Handshake;

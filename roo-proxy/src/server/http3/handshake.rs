@@ -8,13 +8,13 @@ use std::time::Duration;
 use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{Incoming, ServerConfig, TransportConfig, ValidationTokenConfig, VarInt};
+use roo_route::HostName;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::time::timeout;
 
 use super::receive_window::{LARGE_STREAM_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, ReceiveWindow, STREAM_WINDOW_BYTES};
 use super::send_window::{self, INITIAL_CONGESTION_WINDOW_BYTES};
-use crate::route::host::HostName;
 use crate::server::handshake::{default_route, ready_certificate, route_of};
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Handshake;

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use http::header::{CONTENT_LENGTH, DATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use roo_route::Route;
 
 use super::{Head, Headers, RequestStream, StreamDownstream, StreamError, websocket};
 use crate::codec::{Decoder, Framing, Request, Response, Step};
@@ -15,7 +16,6 @@ use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::message::websocket::{ACCEPT, WEBSOCKET};
 use crate::pipeline::TransformedBody;
-use crate::route::RouteDocument;
 use crate::server::exchange::{Abort, LocalResponse, Responder, UpstreamResponse};
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
@@ -41,7 +41,7 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
         self.is_truncated
     }
 
-    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, _: &RouteDocument) {
+    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, _: &Route) {
         self.body_rules = body_rules;
     }
 

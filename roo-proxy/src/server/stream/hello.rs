@@ -4,13 +4,13 @@ use std::io;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use roo_route::HostName;
 use rustix::net::{RecvFlags, recv};
 use rustls::server::Acceptor;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::postgres;
-use crate::route::host::HostName;
 use crate::server::handshake::acme;
 
 /// Real ones have about 2 KiB with post-quantum key shares.

@@ -15,10 +15,10 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use roo_route::Transport;
 use socket2::Socket;
 
 use crate::net::listener::set_inherited_options;
-use crate::route::stream::Transport;
 use crate::worker::Worker;
 use crate::worker::stream_ports::Port;
 

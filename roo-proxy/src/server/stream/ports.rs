@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use roo_route::Transport;
 use socket2::{SockRef, Socket};
 use tokio::time::{Instant, interval_at};
 
 use super::record;
-use crate::route::stream::Transport;
 use crate::worker::shared::{Shared, Stop};
 use crate::worker::stream_ports::{OpenPort, Port, StreamPortView, StreamSocket};
 

@@ -8,15 +8,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use metrics::{Counter, Gauge};
+use roo_route::{Scheme, Transport};
 use tokio::time::Instant;
 
 use crate::codec::proxy_protocol::Ends;
 use crate::forward::pick::Picked;
 use crate::forward::wake;
 use crate::message::peer::Peer;
-use crate::route::origin::Scheme;
-use crate::route::stream::Transport;
 use crate::router::Entry;
+use crate::router::client_lists::stream_refusal;
 use crate::telemetry::access_log::{End, Note, Summary};
 use crate::worker::Worker;
 use crate::worker::admission::banned::Banned;
@@ -116,7 +116,7 @@ impl Record {
         // Only the ports that dispatch has opened have no rule.
         let is_outsider = entry.key.is_none() && !shared.admission.may_dispatch(&ends);
         let refusal = refusal.or(is_outsider.then_some(CLIENT_DENIED.reason));
-        let refusal = refusal.or_else(|| entry.route.stream_refusal(Some(client))).or_else(by_rules);
+        let refusal = refusal.or_else(|| stream_refusal(&entry.route, Some(client))).or_else(by_rules);
         let refusal = refusal.or(is_full.then_some(TOO_MANY));
 
         let record = Record {

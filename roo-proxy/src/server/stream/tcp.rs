@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use roo_route::Transport;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +22,6 @@ use crate::forward::stream;
 use crate::message::failure::Failure;
 use crate::net::descriptors::outside_reserve;
 use crate::net::stream::{HasSocket, Stream};
-use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::server::accept::is_of_one_connection;
 use crate::server::connection::read_proxy_header;

@@ -1,8 +1,9 @@
 //! Leaving out of a URL what gives access to something.
 
+use roo_route::policy::is_secret_name;
+
 use super::escape::escaped;
 use crate::config::AccessFormat;
-use crate::route::policy::is_secret_name;
 
 /// What stands for a value that is left out.
 const MASK: &[u8] = b"***";

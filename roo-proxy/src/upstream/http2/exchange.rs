@@ -11,6 +11,7 @@ use h2::client::ResponseFuture;
 use h2::ext::Protocol;
 use h2::{Reason, SendStream};
 use http::HeaderMap;
+use roo_route::Scheme;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
@@ -25,7 +26,6 @@ use crate::net::deadline::Activity;
 use crate::net::h2_recv::Inflow;
 use crate::net::h2_send::poll_room;
 use crate::net::h2_window::ReadRate;
-use crate::route::origin::Scheme;
 
 /// A stream that takes what HTTP/1 would send behind a request's head, and gives what HTTP/1 would have answered.
 /// Dropped before its end it is reset, so that the upstream hears of it (`CANCEL`), but not within [`RESET_AFTER`].

@@ -5,11 +5,11 @@ use h2::ext::Protocol;
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderMap, HeaderName, Method, Uri, response};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use roo_route::Scheme;
 
 use crate::codec::{Encoder, Framing, Kind, Malformed, Request, write_capitalized, write_field};
 use crate::message::header_cache::{HeaderCache, HeaderList};
 use crate::message::{grpc, request_id, websocket};
-use crate::route::origin::Scheme;
 
 /// The head of a stream, of one that HTTP/1 would send. A `websocket` is asked for by an extended `CONNECT`.
 pub(super) fn request(

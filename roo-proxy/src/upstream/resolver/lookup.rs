@@ -18,8 +18,7 @@ use hickory_resolver::{Hosts, TokioResolver};
 use if_addrs::IfAddr;
 use ipnet::IpNet;
 use parking_lot::Mutex;
-
-use crate::route::destination::DestinationHost;
+use roo_route::DestinationHost;
 
 /// The DNS server of a container on a Docker network.
 const DOCKER_DNS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11)), 53);

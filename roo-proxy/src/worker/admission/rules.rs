@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use roo_route::Route;
 
 use super::Admission;
 use super::networks::Networks;
-use crate::fields::{Key, keys};
 use crate::message::failure::Refusal;
 use crate::net::client_address::{ClientAddress, Grant};
 use crate::net::log_throttle::LogThrottle;
-use crate::route::RouteDocument;
 
 pub(crate) const CLIENT_DENIED: Refusal =
     Refusal { status: StatusCode::FORBIDDEN, reason: "client-denied", message: "this address is not allowed" };
@@ -36,16 +35,6 @@ enum Subject {
     Countries,
 }
 
-type Names = Key<Option<Vec<String>>>;
-
-/// Each field with whether it allows, in the order of the checks.
-const FIELDS: [(Names, Subject, bool); 4] = [
-    (keys::DENY_LISTS, Subject::Lists, false),
-    (keys::ALLOW_LISTS, Subject::Lists, true),
-    (keys::DENY_COUNTRIES, Subject::Countries, false),
-    (keys::ALLOW_COUNTRIES, Subject::Countries, true),
-];
-
 /// One field of a route. A client must pass all of them.
 pub(crate) struct ClientRule {
     pub(crate) field: &'static str,
@@ -56,11 +45,19 @@ pub(crate) struct ClientRule {
 }
 
 impl ClientRule {
-    pub(crate) fn all_of(route: &RouteDocument) -> Vec<ClientRule> {
-        let rule = |(key, subject, allows): (Names, _, _)| {
-            Some(ClientRule { field: key.path(), subject, allows, names: route.get(key)? })
-        };
-        FIELDS.into_iter().filter_map(rule).filter(|rule| rule.allows || !rule.names.is_empty()).collect()
+    pub(crate) fn all_of(route: &Route) -> Vec<ClientRule> {
+        let settings = route.settings();
+        // Each field with whether it allows, in the order of the checks.
+        let fields = [
+            ("deny_lists", &settings.deny_lists, Subject::Lists, false),
+            ("allow_lists", &settings.allow_lists, Subject::Lists, true),
+            ("deny_countries", &settings.deny_countries, Subject::Countries, false),
+            ("allow_countries", &settings.allow_countries, Subject::Countries, true),
+        ];
+        let rules = fields.into_iter().filter_map(|(field, names, subject, allows)| {
+            Some(ClientRule { field, subject, allows, names: names.clone()? })
+        });
+        rules.filter(|rule| rule.allows || !rule.names.is_empty()).collect()
     }
 
     /// Why `client` is refused. Without its data, the rule refuses everybody.

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use arc_swap::ArcSwap;
 use percent_encoding::percent_decode_str;
+use roo_route::{HostName, HostPattern, WildcardDepth};
 
 use super::FIELD_BYTES;
-use crate::route::host::{HostName, HostPattern, WildcardDepth};
 
 /// A response that was not used during this many purges counts as purged.
 const KEPT_MAX: usize = 1024;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roo_route::policy::LimitScope;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::{Limiter, Rate};
 use crate::map::Map;
-use crate::route::policy::LimitScope;
 
 /// How often a node reports what it has admitted.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(100);

@@ -11,9 +11,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
+use roo_route::policy::{LimitBy, LimitScope, RateLimit};
 use serde::{Deserialize, Serialize};
 
-use crate::route::policy::{LimitBy, LimitScope, RateLimit};
 use table::Table;
 
 /// Keeps sums of times far from an overflow: 146 years.

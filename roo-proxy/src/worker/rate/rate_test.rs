@@ -1,8 +1,9 @@
 #![allow(clippy::unwrap_used)]
 
+use roo_route::policy::LimitBy;
+
 use super::cluster::{ClusterLimiters, LimitId};
 use super::*;
-use crate::route::policy::LimitBy;
 
 const MS: u64 = 1_000_000;
 const SECOND: u64 = 1000 * MS;

@@ -4,8 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use http::Response;
 use http::request::Parts;
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{Config, RouteDocument, ServiceTable};
+use roo_proxy::{Config, ServiceTable};
+use roo_route::Route;
+use roo_route::policy::NamedPolicy;
 use serde_json::{Value, json};
 
 use super::{ask, check_all_protocols, outcome, protect, seen};
@@ -257,7 +258,7 @@ async fn the_services_of_policies_and_of_the_route_are_all_asked_in_order() {
     ] {
         own["policies"] = names.into();
         own["to"] = upstream.url().into();
-        let own: RouteDocument = own.to_string().parse().unwrap();
+        let own: Route = own.to_string().parse().unwrap();
         let merged = own.with_policies(|name| Some(if name.as_str() == "first" { &first } else { &second })).unwrap();
         let bench = Bench::with(Config::default());
         protect(&bench, &upstream, merged.to_json().parse().unwrap());

@@ -299,7 +299,7 @@ async fn a_token_with_an_audience_needs_a_route_with_one() {
         }
 
         let route = json!({"to": "http://a", "auth": {"jwt": jwt}}).to_string();
-        let level = route.parse::<roo_proxy::RouteDocument>().unwrap().feature_level();
+        let level = route.parse::<roo_route::Route>().unwrap().feature_level();
         assert_eq!(level == 9, audience == Some("*"));
     }
 }

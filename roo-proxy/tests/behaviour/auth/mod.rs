@@ -11,7 +11,7 @@ mod redirects;
 use futures_util::{SinkExt, StreamExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
-use roo_proxy::Route;
+use roo_route::Route;
 use serde_json::{Value, json};
 use tokio_tungstenite::accept_async;
 use tokio_tungstenite::tungstenite::Message;

@@ -1,6 +1,7 @@
 //! The order of a route's redirects and its login.
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 use serde_json::json;
 
 use super::{ask, protect};

@@ -1,7 +1,7 @@
 //! Comparing which clients two rules admit.
 
-use roo_proxy::Access;
-use roo_proxy::Strictness::{Different, Equal, Stricter, Weaker};
+use roo_route::Access;
+use roo_route::Strictness::{Different, Equal, Stricter, Weaker};
 use serde_json::{Value, json};
 
 use super::{ALICE, parse};

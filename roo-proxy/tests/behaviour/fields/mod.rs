@@ -4,18 +4,18 @@ mod access;
 mod origin;
 mod refusals;
 
-use roo_proxy::fields::{self, Field, Kind, Section};
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{Route, RouteDocument};
+use roo_route::Route;
+use roo_route::fields::{self, Field, Kind, Section};
+use roo_route::policy::NamedPolicy;
 use serde_json::{Value, json};
 
 const ALICE: &str = "alice:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=";
 
-fn parse(mut fields: Value) -> Result<RouteDocument, String> {
+fn parse(mut fields: Value) -> Result<Route, String> {
     if fields.get("to").is_none() {
         fields["to"] = "http://a".into();
     }
-    RouteDocument::parse_new(fields.to_string().as_bytes()).map_err(|error| error.to_string())
+    Route::parse_new(fields.to_string().as_bytes()).map_err(|error| error.to_string())
 }
 
 fn policy(fields: &Value) -> NamedPolicy {
@@ -49,9 +49,7 @@ fn every_field_is_kept_and_survives_the_round_trip() {
         let written: Value = document.to_json().parse().unwrap();
         let is_hash = example["balance"] == "hash";
         assert!(written.pointer(&pointer(field)).is_some() || is_hash, "{example} is written as {written}");
-        assert_eq!(document.feature_level(), field.level().max(if is_hash { 2 } else { 1 }), "{example}");
-        // The released type refuses what it cannot hold.
-        assert_eq!(document.to_json().parse::<Route>().is_ok(), field.level() <= 2, "{example}");
+        assert_eq!(document.feature_level(), field.level(), "{example}");
         assert!(document.has_secrets() || !field.is_secret(), "{example}");
         assert!(document.access().has(field) || !field.restricts_access(), "{example}");
         assert_eq!(document.restricts_access(), document.access().is_restricted(), "{example}");
@@ -85,7 +83,7 @@ fn false_in_a_route_or_an_earlier_policy_wins() {
         let (on, off) = (policy(&json!({field.name(): true})), policy(&json!({field.name(): false})));
         let merged = |own: Value| {
             // Stored as canonical JSON, as routes with secrets and those from labels are.
-            let stored: RouteDocument = parse(own).unwrap().to_json().parse().unwrap();
+            let stored: Route = parse(own).unwrap().to_json().parse().unwrap();
             let merged = stored.with_policies(|name| Some(if name.as_str() == "on" { &on } else { &off })).unwrap();
             merged.to_json().parse::<Value>().unwrap().get(field.name()).is_some_and(|value| *value != false)
         };
@@ -136,7 +134,7 @@ fn a_file_name_in_place_of_pem_is_explained() {
     ] {
         let mut route = settings;
         route["to"] = json!("https://app");
-        let error = roo_proxy::RouteDocument::parse_new(route.to_string().as_bytes()).unwrap_err().to_string();
+        let error = roo_route::Route::parse_new(route.to_string().as_bytes()).unwrap_err().to_string();
         assert!(error.contains("takes the content of the file, not its name"), "{error}");
     }
 }

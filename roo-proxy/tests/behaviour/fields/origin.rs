@@ -1,7 +1,8 @@
 //! The settings of an origin. Each test takes its fields from the table.
 
-use roo_proxy::fields::{self, Field, PerOrigin};
-use roo_proxy::{OriginSettings, RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::fields::{self, Field, PerOrigin};
+use roo_route::{OriginSettings, Route, RuleKey};
 use serde_json::{Value, json};
 
 use super::{examples, parse};
@@ -19,8 +20,8 @@ fn table(rules: &[(&str, Value)]) -> RouteTable {
     table
 }
 
-fn served(table: &RouteTable, rule: &str) -> RouteDocument {
-    table.document(&key(rule)).unwrap().clone()
+fn served(table: &RouteTable, rule: &str) -> Route {
+    table.rule(&key(rule)).unwrap().clone()
 }
 
 /// The top-level field, the field of the example, and the example.
@@ -52,7 +53,7 @@ fn they_reach_every_rule_and_survive_closing() {
             assert_eq!(table.origin_warnings(None), []);
         }
         let unreadable = with("later", 1.into()).to_string();
-        assert_eq!(RouteDocument::closed_from(unreadable.as_bytes(), "x").origin_settings(), written, "{example}");
+        assert_eq!(Route::closed_from(unreadable.as_bytes(), "x").origin_settings(), written, "{example}");
     }
 }
 
@@ -106,9 +107,9 @@ fn a_setting_of_the_host_that_another_rule_overrides_is_reported() {
 fn an_unreadable_protection_of_the_origin_closes_all_its_rules() {
     for (root, closes) in [(json!({"client_tls": {"later": 1}}), true), (json!({"clean_paths": 7}), false)] {
         let mut table = table(&[(BELOW[0], json!({})), (BELOW[1], json!({}))]);
-        table.set_document(&key(ROOT), RouteDocument::closed_from(root.to_string().as_bytes(), "x"));
+        table.set_rule(&key(ROOT), Route::closed_from(root.to_string().as_bytes(), "x"));
         assert_eq!(BELOW.map(|rule| served(&table, rule).settings().closed.is_some()), [closes; 2], "{root}");
-        table.set_document(&key(ROOT), parse(json!({})).unwrap());
+        table.set_rule(&key(ROOT), parse(json!({})).unwrap());
         assert!(BELOW.iter().all(|rule| served(&table, rule).settings().closed.is_none()));
     }
 }

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{RouteDocument, fields};
+use roo_route::policy::NamedPolicy;
+use roo_route::{Route, fields};
 use serde_json::{Value, json};
 
 use super::parse;
@@ -15,8 +15,7 @@ fn expressions(text: &str, count: usize) -> Value {
 
 #[test]
 fn regular_expressions_share_one_budget() {
-    let stored =
-        |document: Value| RouteDocument::parse(document.to_string().as_bytes()).map_err(|error| error.to_string());
+    let stored = |document: Value| Route::parse(document.to_string().as_bytes()).map_err(|error| error.to_string());
     assert!(parse(expressions(r"^/api/v\d+/[^/]+/item", 200)).is_ok());
     // An earlier release may have stored it, and it does no harm.
     assert!(parse(expressions(r"\w{10}", 16)).unwrap_err().contains("more than 8 MiB together"));
@@ -35,7 +34,7 @@ fn what_is_not_secret_is_no_hmac_secret() {
     let der = STANDARD.decode(body.replace('\n', "")).unwrap();
     let with = |key: &str| {
         let document = json!({"to": "http://a", "auth": {"jwt": {"key": key, "algorithms": "HS256"}}});
-        RouteDocument::parse(document.to_string().as_bytes()).map(drop).map_err(|error| error.to_string())
+        Route::parse(document.to_string().as_bytes()).map(drop).map_err(|error| error.to_string())
     };
     for (key, cause) in [
         (body.clone(), "without its PEM lines"),

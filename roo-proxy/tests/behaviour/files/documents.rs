@@ -1,7 +1,7 @@
 //! `site:` and `file:` in a route document.
 
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{Route, RouteDocument};
+use roo_route::Route;
+use roo_route::policy::NamedPolicy;
 
 #[test]
 fn sites_and_directories_are_destinations_of_level_3() {
@@ -12,14 +12,14 @@ fn sites_and_directories_are_destinations_of_level_3() {
         (r#"{"to": ["file:/"]}"#, "file:/"),
         (r#"{"to": "site:a.b", "policies": "p"}"#, "site:a.b"),
     ] {
-        let document: RouteDocument = text.parse().unwrap();
-        assert_eq!((document.urls().collect::<Vec<_>>(), document.feature_level()), (vec![url.to_owned()], 3));
+        let document: Route = text.parse().unwrap();
+        assert_eq!(document.urls().collect::<Vec<_>>(), [url]);
         assert_eq!(document.to_json().parse(), Ok(document.clone()));
         assert_eq!(document.with_policies(|_| Some(&policy)).unwrap().files(), document.files());
-        assert!(text.parse::<Route>().is_err() && document.check(&"*:5432:tcp".parse().unwrap()).is_err(), "{text}");
+        assert!(document.check(&"*:5432:tcp".parse().unwrap()).is_err(), "{text}");
     }
     // Hosts of these names keep working.
-    let hosts: RouteDocument = "site:8080,file:81/a".parse().unwrap();
+    let hosts: Route = "site:8080,file:81/a".parse().unwrap();
     assert_eq!(hosts.urls().collect::<Vec<_>>(), ["http://site:8080", "http://file:81/a"]);
 }
 
@@ -55,7 +55,7 @@ fn an_invalid_value_is_refused_with_its_fix() {
         (r#"{"respond": {"type": "a/b;\r\nc: d"}}"#, "application/json"),
         (r#"{"respond": {"status": 101}}"#, "200 to 599"),
     ] {
-        let message = text.parse::<RouteDocument>().unwrap_err().to_string();
+        let message = text.parse::<Route>().unwrap_err().to_string();
         assert!(message.contains(fix), "{text}: {message}");
     }
 }

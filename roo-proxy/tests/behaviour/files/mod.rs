@@ -14,8 +14,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use roo_proxy::files::{Content, Site, SiteFile, Sites, is_served, precompress};
-use roo_proxy::{Config, ExplainRequest, Scheme};
+use roo_proxy::files::{Content, Site, SiteFile, Sites, precompress};
+use roo_proxy::{Config, ExplainRequest};
+use roo_route::Scheme;
+use roo_route::files::is_served;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -1,6 +1,7 @@
 //! Fixed responses, and the other policies of a rule that has no upstream.
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 
 use super::*;
 

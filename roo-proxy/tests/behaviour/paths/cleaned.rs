@@ -1,6 +1,7 @@
 //! A path that Roo hides stays hidden when it is spelled with `//`, dot segments or `%2F`.
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 
 use super::*;
 
@@ -100,7 +101,7 @@ async fn only_with_clean_paths_do_redirects_and_rewrites_decode_reserved_charact
     ] {
         let mut rebuilt = table(&rules);
         for routes in [&mut edited, &mut rebuilt] {
-            routes.set_document(&key("shop.test:http"), document(root.clone()));
+            routes.set_rule(&key("shop.test:http"), document(root.clone()));
         }
         // Neither an edit of the root rule nor a new table may keep the other rules as they were.
         for routes in [rebuilt, edited.clone()] {

@@ -1,6 +1,7 @@
 //! Explanations of whole requests, and the rule in the access log.
 
-use roo_proxy::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config, ExplainRequest, Explanation, Scheme};
+use roo_proxy::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config, ExplainRequest, Explanation};
+use roo_route::Scheme;
 use serde_json::{Value, json};
 
 use super::{open, protected, send, start, table, to};

@@ -1,6 +1,7 @@
 //! A fixed error also hides its path from the rules that remove a prefix for the same application.
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 use serde_json::json;
 
 use super::{expect, open, to};

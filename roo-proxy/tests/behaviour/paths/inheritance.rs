@@ -1,6 +1,7 @@
 //! A rule keeps the protection of the rule whose requests it takes.
 
-use roo_proxy::{ExplainRequest, Explanation, RouteDocument, RouteTable, Scheme};
+use roo_proxy::{ExplainRequest, Explanation, RouteTable};
+use roo_route::{Route, Scheme};
 use serde_json::{Value, json};
 
 use super::{expect, key, open, to};
@@ -79,7 +80,7 @@ async fn an_http_rule_redirects_while_it_would_open_a_protected_https_rule() {
     assert!(matches!(explained.explanation, Explanation::Redirect { .. }), "{explained:?}");
     assert!(explained.policies[0].effect.contains("shop.test:https is protected"), "{explained:?}");
 
-    rules.set_document(&key("shop.test:https"), open(&web).to_string().parse().unwrap());
+    rules.set_rule(&key("shop.test:https"), open(&web).to_string().parse().unwrap());
     bench.control.set_routes(rules);
     expect(&bench, &[("GET /", "web /")]).await;
 
@@ -125,7 +126,7 @@ fn a_rule_keeps_only_what_it_lacks() {
             ("a:http/hook", ""),
         ],
     );
-    let below = rules.document(&key("a:https/login/below")).unwrap().to_json();
+    let below = rules.rule(&key("a:https/login/below")).unwrap().to_json();
     assert!(below.contains("http://auth") && !below.contains("ann:"), "{below}");
     assert!(rules.all_warnings().is_empty());
 }
@@ -183,22 +184,22 @@ fn a_rule_below_different_protections_is_closed() {
         let rules = table(&[], &routes);
         assert_eq!(rules.inheritance_conflict(&key("a:https/api")).is_some(), is_closed, "{routes:?}");
         assert_eq!(rules.rule(&key("a:https/api")).unwrap().settings().closed.is_some(), is_closed);
-        assert!(!rules.document(&key("a:https/hook")).unwrap().restricts_access());
+        assert!(!rules.rule(&key("a:https/hook")).unwrap().restricts_access());
     }
 }
 
 #[test]
 fn closing_a_protected_rule_opens_no_path_below_it() {
-    let parsed = |document: Value| document.to_string().parse::<RouteDocument>().unwrap();
+    let parsed = |document: Value| document.to_string().parse::<Route>().unwrap();
     for (outer, closes) in [
         (parsed(json!({"closed": "a typo", "source": "docker:web"})), true),
         (parsed(json!({"closed": "for a while", "auth": {"basic": ANN}})), true),
-        (RouteDocument::closed_from(br#"{"to": "http://app", "auth": {"basic": 1}}"#, "invalid"), true),
-        (RouteDocument::closed_from(br#"{"to": "http://app", "compress": 1}"#, "invalid"), false),
+        (Route::closed_from(br#"{"to": "http://app", "auth": {"basic": 1}}"#, "invalid"), true),
+        (Route::closed_from(br#"{"to": "http://app", "compress": 1}"#, "invalid"), false),
         (parsed(json!({"closed": "not released yet"})), false),
     ] {
         let mut rules = table(&[], &[("a:https/api", route(json!({}))), ("a:https/own", password(ANN))]);
-        rules.set_document(&key("a:https"), outer.clone());
+        rules.set_rule(&key("a:https"), outer.clone());
         let is_closed = |rule| rules.rule(&key(rule)).unwrap().settings().closed.is_some();
         assert_eq!([is_closed("a:https/api"), is_closed("a:https/own")], [closes, false], "{}", outer.to_json());
     }
@@ -211,7 +212,7 @@ fn routes_from_labels_can_wait_for_the_feature_level() {
         table(&[], &[("a:https", password(ANN)), ("a:https/api", labelled), ("a:https/b", route(json!({})))]);
     for inherit in [false, true] {
         rules.set_labels_inherit(inherit);
-        let is_protected = |rule| rules.document(&key(rule)).unwrap().restricts_access();
+        let is_protected = |rule| rules.rule(&key(rule)).unwrap().restricts_access();
         assert_eq!([is_protected("a:https/api"), is_protected("a:https/b")], [inherit, true]);
         assert_eq!(rules.all_warnings().len(), usize::from(!inherit));
     }

@@ -3,7 +3,8 @@
 use futures_util::{SinkExt, StreamExt};
 use http::Request;
 use hyper_util::rt::TokioIo;
-use roo_proxy::{Config, Route};
+use roo_proxy::Config;
+use roo_route::Route;
 use serde_json::json;
 use tokio_tungstenite::tungstenite::handshake::server;
 use tokio_tungstenite::tungstenite::protocol::Role;
@@ -182,7 +183,7 @@ async fn a_closed_rule_holds_its_place() {
     assert!(!super::send(&bench, "GET /a").await.contains("secret"));
 
     let office = "office".parse().unwrap();
-    rules.set_policy(&office, roo_proxy::policy::NamedPolicy::parse(br#"{"strip_prefix": true}"#).unwrap());
+    rules.set_policy(&office, roo_route::policy::NamedPolicy::parse(br#"{"strip_prefix": true}"#).unwrap());
     rules.set_rule(&key("shop.test:http"), Route::closed("x"));
     bench.control.set_routes(rules.clone());
     expect(&bench, &[("GET /d/x", "web /x"), ("GET /", closed)]).await;

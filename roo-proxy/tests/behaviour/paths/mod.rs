@@ -17,7 +17,8 @@ mod table;
 mod upgrades;
 mod with_policies;
 
-use roo_proxy::{Certificates, Route, RouteTable, RuleKey};
+use roo_proxy::{Certificates, RouteTable};
+use roo_route::{Route, RuleKey};
 use serde_json::{Value, json};
 
 use crate::bench::Bench;

@@ -1,6 +1,6 @@
 //! `strip_prefix.path`: a rule below a mounted application.
 
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 
 use super::*;
 
@@ -55,7 +55,7 @@ async fn responses_get_the_mount_back() {
 #[test]
 fn the_path_must_be_the_start_of_the_rules_own() {
     let check = |path: &str, rule: &str| {
-        let route = json!({"to": "http://a", "strip_prefix": {"path": path}}).to_string().parse::<RouteDocument>();
+        let route = json!({"to": "http://a", "strip_prefix": {"path": path}}).to_string().parse::<Route>();
         route.and_then(|route| route.check(&key(rule))).map_err(|error| error.to_string())
     };
     assert_eq!(check("/app", "shop.test:http/app"), Ok(()));

@@ -1,7 +1,7 @@
 //! Route documents and named policies, without a proxy.
 
-use roo_proxy::policy::{NamedPolicy, visit_secrets};
-use roo_proxy::{Route, TlsVersion};
+use roo_route::policy::{NamedPolicy, visit_secrets};
+use roo_route::{Route, TlsVersion};
 use serde_json::{Value, json};
 
 use super::{key, table};
@@ -51,7 +51,7 @@ fn every_field_survives_the_round_trip() {
     assert_eq!(whole.to_json().parse(), Ok(whole.clone()));
     for (name, value) in fields.as_object().unwrap() {
         let alone = route(json!({name: value})).unwrap();
-        assert!(alone.needs_level_2() && alone.to_json().contains(name), "{name}");
+        assert!(alone.settings.is_some() && alone.to_json().contains(name), "{name}");
     }
     let mut secrets = Vec::new();
     visit_secrets(&mut serde_json::from_str(&whole.to_json()).unwrap(), |secret| secrets.push(secret.clone()));
@@ -63,8 +63,7 @@ fn every_field_survives_the_round_trip() {
 fn a_route_without_new_fields_keeps_its_stored_form() {
     let old = route(json!({"source": "x", "balance": "latency", "strip_prefix": false, "priority": 0})).unwrap();
     assert_eq!(old.to_json(), r#"{"to":["http://a"],"balance":"latency","source":"x"}"#);
-    assert!(old.settings.is_none() && !old.needs_level_2() && !key("a:https/").needs_level_2());
-    assert!(route(json!({"balance": "hash"})).unwrap().needs_level_2() && key("a:https/;b").needs_level_2());
+    assert!(old.settings.is_none());
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! FastCGI in route documents.
 
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{Route, RouteDocument};
+use roo_route::Route;
+use roo_route::policy::NamedPolicy;
 use serde_json::{Value, json};
 
-fn parse(mut fields: Value) -> Result<RouteDocument, String> {
+fn parse(mut fields: Value) -> Result<Route, String> {
     let members = fields.as_object_mut().unwrap();
     members.entry("to").or_insert(json!("fastcgi://php:9000"));
     members.entry("files").or_insert(json!({"root": "/srv/shop"}));
-    RouteDocument::parse_new(fields.to_string().as_bytes()).map_err(|error| error.to_string())
+    Route::parse_new(fields.to_string().as_bytes()).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -23,11 +23,8 @@ fn the_scheme_survives_the_store_and_named_policies() {
         assert_eq!(route.to_json().parse(), Ok(route));
     }
     let text = r#"{"to": "fastcgi://php:9000", "policies": "php"}"#;
-    let (route, policy) =
-        (text.parse::<RouteDocument>().unwrap(), NamedPolicy::parse(br#"{"fastcgi": {"root": "/a"}}"#));
-    assert_eq!(route.feature_level(), 4);
+    let (route, policy) = (text.parse::<Route>().unwrap(), NamedPolicy::parse(br#"{"fastcgi": {"root": "/a"}}"#));
     assert!(route.with_policies(|_| policy.as_ref().ok()).unwrap().is_fastcgi());
-    assert!(text.parse::<Route>().is_err(), "a Route would send HTTP");
 }
 
 #[test]
@@ -50,13 +47,13 @@ fn an_invalid_route_is_refused_with_the_fix() {
         let error = parse(fields).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
-    assert!("fastcgi://php:9000".parse::<RouteDocument>().unwrap_err().to_string().contains("set files.root"));
+    assert!("fastcgi://php:9000".parse::<Route>().unwrap_err().to_string().contains("set files.root"));
 }
 
 #[test]
 fn only_administrators_choose_the_root_and_parameters() {
     let linked = parse(json!({"files": {"root": "/srv", "follow_links": true}})).unwrap();
-    assert_eq!((linked.admin_field().unwrap().path(), linked.feature_level()), ("files.follow_links", 5));
+    assert_eq!(linked.admin_field().unwrap().path(), "files.follow_links");
     let admin_field = |fastcgi| parse(json!({"fastcgi": fastcgi})).unwrap().admin_field().map(|field| field.path());
     assert_eq!(admin_field(json!({"root": "/app"})), Some("fastcgi.root"));
     assert_eq!(admin_field(json!({"params": {"PHP_VALUE": "a=b"}})), Some("fastcgi.params"));

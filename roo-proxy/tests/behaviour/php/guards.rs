@@ -1,6 +1,7 @@
 //! The guards of a resource's other paths: every cell of the manual's table, and generated sites. `ROO_SEED` chooses those.
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 use serde_json::{Value, json};
 
 use super::{HOST, Php, body};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use roo_proxy::{DomainVerdict, Explanation, InstanceState, InstanceView, Scheme};
+use roo_proxy::{DomainVerdict, Explanation, InstanceState, InstanceView};
+use roo_route::Scheme;
 use serde_json::json;
 
 use super::{Fpm, HOST, Php, body, own_address};

@@ -252,7 +252,7 @@ async fn a_directory_that_htaccess_denies_is_not_served() {
         ("GET /office/a.txt", "200 text"),
     ])
     .await;
-    let mut asked = roo_proxy::ExplainRequest::new(roo_proxy::Scheme::Http, super::HOST.parse().unwrap(), None);
+    let mut asked = roo_proxy::ExplainRequest::new(roo_route::Scheme::Http, super::HOST.parse().unwrap(), None);
     asked.path = "/data/pages/a.txt".to_owned();
     let explained = php.bench.control.explain_request(&asked).await;
     assert!(explained.policies.last().unwrap().effect.contains("remove the .htaccess file"), "{explained:?}");

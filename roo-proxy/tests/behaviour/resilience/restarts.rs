@@ -119,7 +119,7 @@ async fn requests_wait_for_a_restart_that_follows_an_edit_of_the_route() {
     let mut table = roo_proxy::RouteTable::new([]);
     let mut edit = |timeout: &str| {
         let route = json!({"to": format!("http://{address}"), "response_timeout": timeout});
-        table.set_document(&"app.test:http".parse().unwrap(), route.to_string().parse().unwrap());
+        table.set_rule(&"app.test:http".parse().unwrap(), route.to_string().parse().unwrap());
         bench.control.set_routes(table.clone());
     };
     edit("1m");

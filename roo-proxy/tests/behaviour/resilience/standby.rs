@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use http::Response;
-use roo_proxy::{Explanation, InstanceState, RouteDocument, ScaledService, Scheme, ServiceTable};
+use roo_proxy::{Explanation, InstanceState, ScaledService, ServiceTable};
+use roo_route::{Route, Scheme};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -275,11 +276,11 @@ fn an_invalid_standby_is_refused_with_its_own_name() {
         (json!({ "to": "site:docs", "standby": "http://b" }), "needs a URL"),
         (json!({ "to": "tcp://a:1", "standby": "http://b" }), "http://b"),
     ] {
-        let error = RouteDocument::parse(route.to_string().as_bytes()).unwrap_err().to_string();
+        let error = Route::parse(route.to_string().as_bytes()).unwrap_err().to_string();
         assert!(error.contains("standby") && error.contains(fault), "{route}: {error}");
     }
 
-    let udp = RouteDocument::parse(br#"{"to": "udp://a:53", "standby": "udp://b:53"}"#);
+    let udp = Route::parse(br#"{"to": "udp://a:53", "standby": "udp://b:53"}"#);
     let error = udp.and_then(|route| route.check(&"*:53:udp".parse().unwrap())).unwrap_err();
     assert!(error.to_string().contains("standby"), "{error}");
 }

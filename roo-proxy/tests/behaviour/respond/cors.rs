@@ -71,7 +71,7 @@ async fn only_listed_origins_are_allowed_whatever_the_service_says() {
 async fn any_origin_is_never_combined_with_credentials() {
     let upstream = mirror().await;
     let with_credentials = json!({"to": upstream.url(), "cors": {"origins": ["*"], "credentials": true}});
-    assert!(with_credentials.to_string().parse::<roo_proxy::Route>().is_err());
+    assert!(with_credentials.to_string().parse::<roo_route::Route>().is_err());
     let bench = proxy(json!({"to": upstream.url(), "cors": {"origins": ["*"]}}));
     for version in VERSIONS {
         let response =

@@ -73,12 +73,12 @@ async fn an_inline_page_also_replaces_errors_of_the_proxy() {
 
 #[test]
 fn a_page_has_one_valid_source() {
-    let parse = |pages| json!({"to": "http://a", "error_pages": pages}).to_string().parse::<roo_proxy::Route>();
+    let parse = |pages| json!({"to": "http://a", "error_pages": pages}).to_string().parse::<roo_route::Route>();
     for valid in
         [json!("http://pages/{status}.html"), json!({"url": "pages:80/?code={status}"}), json!({"html": "<p>"})]
     {
         let route = parse(valid).unwrap();
-        assert_eq!(route.to_json().parse::<roo_proxy::Route>().unwrap(), route);
+        assert_eq!(route.to_json().parse::<roo_route::Route>().unwrap(), route);
     }
     for invalid in [
         json!({"status": 500}),
@@ -104,7 +104,6 @@ async fn a_rule_without_a_destination_gives_unknown_paths_a_page() {
         assert_eq!(header(&response, "roo-error"), "unknown-path");
         assert_eq!(version.send(&bench, "GET /app", &[("x-status", "404")]).await.body(), "/app ");
     }
-    assert_eq!(only_pages.to_string().parse::<roo_proxy::RouteDocument>().unwrap().feature_level(), 3);
-    let forgotten = r#"{"error_pages": {"html": "a"}}"#.parse::<roo_proxy::RouteDocument>().unwrap_err().to_string();
+    let forgotten = r#"{"error_pages": {"html": "a"}}"#.parse::<roo_route::Route>().unwrap_err().to_string();
     assert!(forgotten.contains(r#""to" is missing"#) && forgotten.contains("404"), "{forgotten}");
 }

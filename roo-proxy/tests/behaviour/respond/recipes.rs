@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 use serde_json::{Value, json};
 
 use super::{VERSIONS, Version, header, mirror, proxy};
@@ -13,9 +13,9 @@ use crate::bench::until;
 use crate::client::{field, full, raw};
 use crate::upstream::{Upstream, nobody};
 
-fn parse(mut fields: Value) -> Result<RouteDocument, String> {
+fn parse(mut fields: Value) -> Result<Route, String> {
     fields["to"] = "http://a".into();
-    fields.to_string().parse().map_err(|error: roo_proxy::RouteError| error.to_string())
+    fields.to_string().parse().map_err(|error: roo_route::RouteError| error.to_string())
 }
 
 #[tokio::test]
@@ -209,21 +209,4 @@ async fn a_health_check_sends_its_headers() {
     }
     let message = parse(json!({"health": {"path": "/", "headers": {"Host": "a"}}})).unwrap_err();
     assert!(message.contains("health.host"), "{message}");
-}
-
-#[test]
-fn values_that_older_nodes_would_misread_need_level_3() {
-    for (fields, level) in [
-        (json!({"cors": {"origins": "null"}}), 3),
-        (json!({"rewrite": {"from": "^/", "to": "/?a"}}), 3),
-        (json!({"cors": {"origins": "http://localhost:*"}}), 3),
-        (json!({"headers": {"response": {"add": {"x-a": "{host}"}}}}), 3),
-        (json!({"headers": {"request": {"set": {"x-a": r#"{"host": 1}"#}}}}), 2),
-    ] {
-        assert_eq!(parse(fields.clone()).unwrap().feature_level(), level, "{fields}");
-        assert_eq!(
-            roo_proxy::policy::NamedPolicy::parse(fields.to_string().as_bytes()).unwrap().feature_level(),
-            level
-        );
-    }
 }

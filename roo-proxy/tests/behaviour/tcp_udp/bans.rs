@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use roo_proxy::Transport::{Tcp, Udp};
 use roo_proxy::{BanCause, Config};
+use roo_route::Transport::{Tcp, Udp};
 use serde_json::json;
 
 use super::udp::{ask, client, responder};
@@ -44,7 +44,7 @@ async fn a_tcp_route_is_closed_until_its_address_list_admits_the_client() {
     let (bench, upstream) = (opening(Config::default()), greeter("db").await);
     let route = json!({"to": url(&upstream), "allow_lists": "office"}).to_string();
     let (port, mut table) = (crate::ports::free(), roo_proxy::RouteTable::default());
-    table.set_document(&format!("*:{port}:tcp").parse().unwrap(), route.parse().unwrap());
+    table.set_rule(&format!("*:{port}:tcp").parse().unwrap(), route.parse().unwrap());
     bench.control.set_routes(table);
     crate::bench::until("the port is open", || super::is_open(&bench, Tcp, port)).await;
     for (list, network, greeting) in

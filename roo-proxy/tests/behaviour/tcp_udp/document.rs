@@ -1,7 +1,7 @@
 //! Keys and documents.
 
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{Route, RuleKey, Scheme};
+use roo_route::policy::NamedPolicy;
+use roo_route::{Route, RuleKey, Scheme};
 use serde_json::json;
 
 use super::table;
@@ -17,7 +17,7 @@ fn every_spelling_of_a_key_has_one_canonical_form() {
         ("tcp://*.example:443", "*.example:443:tcp"),
     ] {
         let key = RuleKey::parse_typed(text, Scheme::Https).unwrap();
-        assert_eq!((key.to_string().as_str(), key.needs_level_2()), (canonical, true));
+        assert_eq!(key.to_string(), canonical);
         assert_eq!(canonical.parse(), Ok(key));
     }
     for (text, cause) in [
@@ -40,7 +40,6 @@ fn documents_keep_their_scheme_and_settings() {
     let full = json!({"to": [{"url": "tcp://a:1", "weight": 3}], "terminate_tls": true, "max_connections": 7, "send_proxy": "v2"});
     let route: Route = full.to_string().parse().unwrap();
     assert_eq!(route.to_json().parse::<serde_json::Value>().unwrap(), full);
-    assert!(route.needs_level_2());
 }
 
 #[test]
@@ -61,7 +60,7 @@ fn what_would_be_ignored_is_refused() {
         ("a.test:https", json!({"to": "http://a", "max_connections": 1}), "is for tcp://"),
     ] {
         let route = document.to_string().parse::<Route>();
-        let error = route.and_then(|route| key.parse::<RuleKey>().unwrap().check(&route)).unwrap_err().to_string();
+        let error = route.and_then(|route| route.check(&key.parse().unwrap())).unwrap_err().to_string();
         assert!(error.contains(cause), "{document}: {error}");
     }
 }

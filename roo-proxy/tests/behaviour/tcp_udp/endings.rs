@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use roo_proxy::Transport::Tcp;
 use roo_proxy::{Certificates, Config};
+use roo_route::Transport::Tcp;
 use serde_json::json;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

@@ -11,7 +11,8 @@ mod udp;
 
 use std::net::SocketAddr;
 
-use roo_proxy::{Config, RouteTable, Transport};
+use roo_proxy::{Config, RouteTable};
+use roo_route::Transport;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use roo_proxy::{Certificates, Config, Transport};
+use roo_proxy::{Certificates, Config};
+use roo_route::Transport;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -115,7 +116,7 @@ async fn postgres_clients_are_told_to_use_tls_unless_the_port_has_a_default_rout
 async fn a_route_for_all_names_terminates_tls_with_the_certificates_that_exist() {
     let (bench, port, upstream) = (opening(Config::default()), free(), greeter("any").await);
     let routes = table(&[(&format!("*:{port}:tcp"), json!({"to": url(&upstream), "terminate_tls": true}))]);
-    assert!(!routes.wants_certificate(&"*:1:tcp".parse::<roo_proxy::RuleKey>().unwrap().origin.host));
+    assert!(!routes.wants_certificate(&"*:1:tcp".parse::<roo_route::RuleKey>().unwrap().origin.host));
     bench.control.set_routes(routes);
     let names = ["one.test", "two.test"];
     bench.control.set_certificates(Certificates::new(names.map(|name| bench.authority.issue(&[name]))));

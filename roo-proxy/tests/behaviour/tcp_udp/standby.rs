@@ -1,6 +1,7 @@
 //! The standby of a TCP route.
 
-use roo_proxy::{Config, RouteDocument, RouteTable, Transport};
+use roo_proxy::{Config, RouteTable};
+use roo_route::{Route, Transport};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
@@ -17,9 +18,9 @@ async fn new_connections_use_the_standby_only_while_all_instances_refuse() {
         to.push(format!("tcp://{}", nobody().await));
     }
     let route = json!({ "to": to, "standby": standby.address.to_string(), "ejection": { "backoff": "1h" } });
-    let route = RouteDocument::parse(route.to_string().as_bytes()).unwrap();
+    let route = Route::parse(route.to_string().as_bytes()).unwrap();
     let mut table = RouteTable::default();
-    table.set_document(&format!("*:{port}:tcp").parse().unwrap(), route);
+    table.set_rule(&format!("*:{port}:tcp").parse().unwrap(), route);
     bench.control.set_routes(table);
     until("the port is open", || is_open(&bench, Transport::Tcp, port)).await;
 

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use roo_proxy::Transport::{Tcp, Udp};
 use roo_proxy::{Certificates, Config};
+use roo_route::Transport::{Tcp, Udp};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

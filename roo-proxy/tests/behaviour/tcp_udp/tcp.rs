@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use roo_proxy::Transport::Tcp;
 use roo_proxy::{Config, RouteTable, ScaledService, ServiceTable};
+use roo_route::Transport::Tcp;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

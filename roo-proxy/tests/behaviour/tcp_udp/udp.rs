@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use roo_proxy::Transport::Udp;
 use roo_proxy::{Config, RouteTable};
+use roo_route::Transport::Udp;
 use serde_json::json;
 use tokio::net::UdpSocket;
 

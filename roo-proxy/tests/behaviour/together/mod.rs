@@ -9,7 +9,8 @@ mod tables;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 
 use crate::paths::lenient_upstreams::{is_in, readings};
 use requests::{HOST, Outcome, Protocol, Request, Site};

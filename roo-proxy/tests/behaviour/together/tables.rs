@@ -3,9 +3,10 @@
 //! The fields for the TLS handshake, the upstream's protocol and health checks are left out.
 
 use fastrand::Rng;
-use roo_proxy::fields::{self, Field, Section};
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::fields::{self, Field, Section};
+use roo_route::policy::NamedPolicy;
+use roo_route::{Route, RuleKey};
 use serde_json::{Value, json};
 
 use super::requests::{HOST, MARKER, Outcome, Protocol, Request, Site};
@@ -147,7 +148,7 @@ impl Generator {
             let setting = random.choice(self.0.iter().filter(|it| is_of_kind(it)).collect::<Vec<_>>()).unwrap();
             let mut with = document.clone();
             with[setting.field.name()] = setting.value.clone();
-            let is_valid = || RouteDocument::parse(with.to_string().as_bytes()).is_ok();
+            let is_valid = || Route::parse(with.to_string().as_bytes()).is_ok();
             if random.u8(..100) < percent && document.get(setting.field.name()).is_none() && is_valid() {
                 *document = with;
                 chosen.push(setting);
@@ -177,8 +178,8 @@ fn table<'a>(rules: impl IntoIterator<Item = (&'a RuleKey, &'a Value)>) -> Route
     let policy = fields::get("auth.basic").unwrap().example_document().to_string();
     table.set_policy(&name.as_str().unwrap().parse().unwrap(), NamedPolicy::parse(policy.as_bytes()).unwrap());
     for (key, document) in rules {
-        let parsed = RouteDocument::parse(document.to_string().as_bytes());
-        table.set_document(key, parsed.unwrap_or_else(|error| panic!("{document}: {error}")));
+        let parsed = Route::parse(document.to_string().as_bytes());
+        table.set_rule(key, parsed.unwrap_or_else(|error| panic!("{document}: {error}")));
     }
     table
 }

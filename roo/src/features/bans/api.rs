@@ -8,7 +8,8 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Op, OpResult, Txn};
-use roo_proxy::{BanCause, Control, IpNet, ShellWord};
+use roo_proxy::{BanCause, Control, IpNet};
+use roo_route::ShellWord;
 use serde::Deserialize;
 use serde_json::json;
 

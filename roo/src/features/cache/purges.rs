@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roo_kv::{Entry, Event, Revision, Store};
-use roo_proxy::{CachePurge, HostPattern};
+use roo_proxy::CachePurge;
+use roo_route::HostPattern;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -29,7 +30,7 @@ pub(super) struct Record {
     pub(super) rules: Option<Vec<String>>,
 }
 
-pub(super) fn host(text: &str) -> Result<HostPattern, roo_proxy::NameError> {
+pub(super) fn host(text: &str) -> Result<HostPattern, roo_route::NameError> {
     if text == "*" { Ok(HostPattern::any()) } else { HostPattern::parse(text) }
 }
 

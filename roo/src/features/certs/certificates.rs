@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use roo_acme::{Authority, Facts, Inventory, Managed, Names, Wishes, choose_certificate};
 use roo_kv::{Batch, Event};
-use roo_proxy::{CertificateChoice, Certificates, Control, HostPattern, Validity};
+use roo_proxy::{CertificateChoice, Certificates, Control, Validity};
+use roo_route::HostPattern;
 use rustls::sign::CertifiedKey;
 use tokio::sync::watch;
 

@@ -1,7 +1,8 @@
 //! Answers to challenges: from the store to the proxy (RFC 8555, 8.3, and RFC 8737).
 
 use roo_kv::Store;
-use roo_proxy::{Control, HostName, Replies, Reply, TemporaryCertificate, TlsAnswer, TlsAnswers};
+use roo_proxy::{Control, Replies, Reply, TemporaryCertificate, TlsAnswer, TlsAnswers};
+use roo_route::HostName;
 
 use crate::process::essential;
 use crate::store::keys;

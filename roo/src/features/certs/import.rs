@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use roo_acme::{Certificate, ImportError, Managed};
 use roo_kv::{Compare, Op, Revision, SealError, Store, TXN_BYTES_MAX, Txn, TxnOutcome};
-use roo_proxy::HostPattern;
-use roo_proxy::parse::{PemBundle, PemError};
+use roo_route::HostPattern;
+use roo_route::parse::{PemBundle, PemError};
 
 use crate::input::{quote, text};
 use crate::store::vault::Vault;

@@ -16,7 +16,7 @@ use roo_acme::{
     Attempts, Authority, Facts, Inventory, Ledger, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes,
     choose_certificate, wildcard_above,
 };
-use roo_proxy::{HostName, ShellWord};
+use roo_route::{HostName, ShellWord};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -367,7 +367,7 @@ mod tests {
     use bytes::Bytes;
     use roo_discovery::SERVICE_DOMAIN;
     use roo_kv::Revision;
-    use roo_proxy::{Destination, DestinationHost};
+    use roo_route::{Destination, DestinationHost};
 
     use super::*;
 

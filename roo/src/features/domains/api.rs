@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Expect, ReadLevel};
-use roo_proxy::{HostName, HostPattern, RuleKey, Scheme};
+use roo_route::{HostName, HostPattern, RuleKey, Scheme};
 use serde::Deserialize;
 
 use super::parents::foreign_parent;

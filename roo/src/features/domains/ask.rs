@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use roo_kv::{Error, Expect};
-use roo_proxy::{DomainVerdict, HostName, HostPattern};
+use roo_proxy::DomainVerdict;
+use roo_route::{HostName, HostPattern};
 
 use super::CustomerDomains;
 use super::parents::foreign_parent;

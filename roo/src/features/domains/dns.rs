@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http_body_util::Empty;
 use roo_acme::{Authority, addresses_of, registered_domain};
-use roo_proxy::{HostName, HostPattern};
+use roo_route::{HostName, HostPattern};
 
 use crate::http_client::{Connection, may_dial};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use roo_proxy::{DomainRequest, HostName};
+use roo_proxy::DomainRequest;
+use roo_route::HostName;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

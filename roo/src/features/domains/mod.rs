@@ -23,7 +23,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use roo_kv::{Error, Expect, PutOptions, Revision, Store};
-use roo_proxy::{Control, DomainVerdict, HostName, HostPattern};
+use roo_proxy::{Control, DomainVerdict};
+use roo_route::{HostName, HostPattern};
 use tokio::time::Instant;
 
 use super::Feature;

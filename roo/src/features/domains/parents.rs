@@ -1,6 +1,6 @@
 //! A token without admin rights claims no name below another host: it would get a certificate and that host's domain cookies.
 
-use roo_proxy::{HostName, HostPattern};
+use roo_route::{HostName, HostPattern};
 
 use crate::features::routes::State;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use roo_acme::Authority;
 use roo_docker::{Outage, OutageCause};
 use roo_kv::{Key, Phase, Status, Store};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 
 use super::accepted::Acceptances;
 use super::calls::{self, Node, NodeResponses};

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use roo_acme::{Attempts, Challenge, OrderErrorKind as Kind};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 
 pub(super) fn of(name: &str, attempts: Option<&Attempts>) -> String {
     let show = format!("`roo cert show {}` has the details", ShellWord(name));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_proxy::Transport;
+use roo_route::Transport;
 
 use super::{Monitor, calls};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use roo_proxy::{RuleKey, ShellWord};
+use roo_route::{RuleKey, ShellWord};
 
 use super::Monitor;
 use super::finding::{Finding, Severity};

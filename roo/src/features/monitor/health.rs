@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roo_proxy::{RuleKey, UpstreamView};
+use roo_proxy::UpstreamView;
+use roo_route::RuleKey;
 use serde::{Deserialize, Serialize};
 
 use super::calls::{self, Node};
@@ -88,7 +89,7 @@ impl Monitor {
             let views = answers.answered.iter().filter_map(|(node, views)| Some((node, views.get(index)?.as_ref()?)));
             let (mut summary, instances) = merge(&views.collect::<Vec<_>>(), &statuses.of(rule));
             let route = rule.parse::<RuleKey>().ok().and_then(|rule| table.rule(&rule));
-            if route.is_some_and(|route| route.to.is_empty() && route.settings().closed.is_none()) {
+            if route.is_some_and(|route| route.to.upstreams().is_empty() && route.settings().closed.is_none()) {
                 summary.state = "none".to_owned();
             }
             RouteHealth { summary, instances, nodes: answers.coverage() }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roo_proxy::{HostPattern, RuleKey, Verified};
+use roo_proxy::Verified;
+use roo_route::{HostPattern, RuleKey};
 use serde::{Deserialize, Serialize};
 
 use super::calls::NodeResponses;
@@ -158,7 +159,7 @@ impl Monitor {
         // One long connection is enough for the rules with the same destinations.
         let mut groups = BTreeMap::<Vec<String>, Vec<&RuleKey>>::new();
         for rule in rules.iter().filter(|_| docker.by_rule.is_empty()) {
-            groups.entry(state.table.document(rule).iter().flat_map(|it| it.urls()).collect()).or_default().push(rule);
+            groups.entry(state.table.rule(rule).iter().flat_map(|it| it.urls()).collect()).or_default().push(rule);
         }
         let checks: Vec<_> = groups.values().map(|group| self.verify_all(&state, group)).collect();
         let checks = join_all(checks).await.into_iter().flatten().collect();
@@ -170,7 +171,7 @@ impl Monitor {
     async fn verify_all(&self, state: &State, rules: &[&RuleKey]) -> Vec<(String, Result<Verified, String>)> {
         let mut checks = Vec::new();
         for rule in rules {
-            let route = state.table.document(rule);
+            let route = state.table.rule(rule);
             let is_checked = route.and_then(|it| it.settings().health.as_ref()).is_some_and(|it| it.port.is_none());
             let check = self.control.check_route(rule, checks.is_empty() && !is_checked).await;
             let check = check.map_err(|cause| format!("route {rule} has no ready instance: {cause}"));

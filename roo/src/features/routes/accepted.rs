@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::FutureExt;
 use roo_kv::{Entry, Error, Event, Op, ReadLevel, Store, Txn};
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::{Route, RuleKey};
 use serde_json::Value;
 
 use super::{State, value};
@@ -29,13 +29,13 @@ fn rule_in(id: &str) -> Option<RuleKey> {
 }
 
 /// A digest, because `match` may compare a header with a token.
-fn match_digest(route: &RouteDocument) -> String {
+fn match_digest(route: &Route) -> String {
     STANDARD.encode(digest(&SHA256, value::document(route)["match"].to_string().as_bytes()))
 }
 
 impl State {
     fn match_digest_for(&self, id: &str) -> Option<String> {
-        self.table.document(&rule_in(id)?).map(match_digest)
+        self.table.rule(&rule_in(id)?).map(match_digest)
     }
 
     /// Adds to an acceptance which requests its route matches now.

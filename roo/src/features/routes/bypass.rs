@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use roo_proxy::{Destination, RouteDocument, RuleFinding, RuleKey, Scheme, Transport};
+use roo_proxy::RuleFinding;
+use roo_route::{Destination, Route, RuleKey, Scheme, Transport};
 
 /// The open TCP routes among `routes` that have a destination of a protected HTTP route.
-pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteDocument)> + Clone) -> Vec<RuleFinding> {
+pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a Route)> + Clone) -> Vec<RuleFinding> {
     let open: Vec<_> = routes
         .clone()
         .filter(|(rule, route)| rule.transport == Some(Transport::Tcp) && !route.refuses_strangers())
@@ -18,10 +19,9 @@ pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteD
     for (rule, route) in protected {
         route.destinations().for_each(|to| backends.entry(backend(to)).or_default().push((rule, route)));
     }
-    let finding = |(rule, route): (&RuleKey, &RouteDocument)| {
+    let finding = |(rule, route): (&RuleKey, &Route)| {
         let mut others = route.destinations().filter_map(|to| backends.get(&backend(to))).flatten();
-        let is_stricter =
-            |other: &RouteDocument| other.refuses_strangers() || !route.access().is_as_strict_as(&other.access());
+        let is_stricter = |other: &Route| other.refuses_strangers() || !route.access().is_as_strict_as(&other.access());
         let (other, _) = others.find(|(_, other)| is_stricter(other))?;
         let problem = format!("is open, but leads to the same service and port as the protected {other}");
         let fix = "set allow_clients (roo.tcp.clients.allow), to 0.0.0.0/0, ::/0 if it is open on purpose";
@@ -33,6 +33,6 @@ pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteD
 /// Equal for `web`, `tasks.web` and `web.service.roo` at one port.
 pub(crate) fn backend(destination: &Destination) -> (String, u16) {
     let host = destination.host.to_string();
-    let host = host.trim_end_matches('.').trim_start_matches("tasks.").trim_end_matches(roo_proxy::SERVICE_SUFFIX);
+    let host = host.trim_end_matches('.').trim_start_matches("tasks.").trim_end_matches(roo_route::SERVICE_SUFFIX);
     (host.to_owned(), destination.port.unwrap_or(if destination.scheme == Scheme::Https { 443 } else { 80 }))
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{Entry, Event, Expect, Key, PutOptions, Store};
-use roo_proxy::RouteDocument;
-use roo_proxy::policy::{REDACTED, visit_credentials};
+use roo_route::Route;
+use roo_route::policy::{REDACTED, visit_credentials};
 use serde_json::Value;
 
 use super::{Invalid, value};
@@ -46,14 +46,14 @@ pub(super) fn restore(document: &mut Value, credentials: Credentials) {
     }
 }
 
-pub(crate) fn are_in(route: &RouteDocument) -> bool {
+pub(crate) fn are_in(route: &Route) -> bool {
     !redact(&mut value::document(route)).is_empty()
 }
 
 /// Whether the document of a stored value has a credential that is not encrypted.
 pub(super) fn are_readable(value: &[u8]) -> bool {
     let document = envelope::split(value).map(|(document, _)| document);
-    let document = document.or_else(|| RouteDocument::unchecked_json(value).ok());
+    let document = document.or_else(|| Route::unchecked_json(value).ok());
     document.is_some_and(|mut document| redact(&mut document).values().any(|text| text != REDACTED))
 }
 
@@ -93,7 +93,7 @@ pub(super) fn fill(document: &mut Value, mut stored: Value, may_move: bool) -> R
 /// `stored` is canonical, but `document` may have another spelling, such as `localhost:3000` for its URL.
 fn is_same_recipient(path: &str, document: &Value, stored: &Value) -> bool {
     let (new, old) = (value::at(document, path), value::at(stored, path));
-    let canonical = |to: &Value| RouteDocument::parse_new(serde_json::json!({ "to": to }).to_string().as_bytes()).ok();
+    let canonical = |to: &Value| Route::parse_new(serde_json::json!({ "to": to }).to_string().as_bytes()).ok();
     new == old || matches!(path, "to" | "standby") && canonical(new).is_some_and(|new| Some(new) == canonical(old))
 }
 

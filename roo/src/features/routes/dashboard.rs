@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{HostName, HostPattern, Route, RouteDocument, RuleKey};
+use roo_route::policy::PolicyName;
+use roo_route::{HostName, HostPattern, Route, RuleKey};
 use serde_json::{Value, json};
 
 use super::State;
@@ -72,9 +72,9 @@ impl TableBuilder {
         } else {
             tracing::warn!(policy = %changed, "--dashboard-oidc-policy has no auth.oidc; the dashboard's login is by token");
         }
-        let route = RouteDocument::parse(document.to_string().as_bytes());
+        let route = Route::parse(document.to_string().as_bytes());
         let route = route.unwrap_or_else(|error| Route::closed_from(b"", error.to_string()).into());
-        self.state.table.set_document(&sso.rule, route);
+        self.state.table.set_rule(&sso.rule, route);
     }
 
     /// Browsers send cookies to every port of a host, so a wildcard TCP rule must not terminate TLS for the dashboard's

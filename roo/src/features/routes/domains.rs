@@ -1,7 +1,7 @@
 //! Customer domains in the store, and the aliases that follow from them.
 
 use roo_kv::{Batch, Key, Revision};
-use roo_proxy::{HostName, HostPattern, RuleKey};
+use roo_route::{HostName, HostPattern, RuleKey};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +133,7 @@ impl State {
         let problem = format!(
             "route {rule} overrides the customer domain {name}, which loses all rules and policies of its route"
         );
-        self.table.document(rule).map(|_| RouteFinding::of_host(rule, problem, "remove one of them"))
+        self.table.rule(rule).map(|_| RouteFinding::of_host(rule, problem, "remove one of them"))
     }
 
     /// Two applications with one `domains.ask` endpoint both approve each name, so neither gets it.
@@ -152,7 +152,7 @@ impl State {
 }
 
 fn https_rule(host: &HostPattern) -> RuleKey {
-    roo_proxy::Origin::new(host.clone(), None, roo_proxy::Scheme::Https).into()
+    roo_route::Origin::new(host.clone(), None, roo_route::Scheme::Https).into()
 }
 
 impl TableBuilder {

@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::fmt;
 
 use roo_kv::Key;
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RouteTable, RuleFinding, RuleKey};
+use roo_proxy::{ExceptionFindings, PolicyFinding, RouteTable, RuleFinding};
+use roo_route::policy::PolicyName;
+use roo_route::{HostPattern, RuleKey};
 
 use super::literals::{USE_ALLOW_CLIENTS, USELESS_ALLOW_ADDRESSES, has_useless_allow_addresses};
 use super::{State, bypass};
@@ -120,7 +121,7 @@ impl State {
 
     /// A write warns of these among its other values. The site stays open afterwards, so they are findings too.
     fn useless_allow_addresses(&self) -> impl Iterator<Item = RouteFinding> {
-        let rules = self.rules().filter(|rule| self.table.document(rule).is_some_and(has_useless_allow_addresses));
+        let rules = self.rules().filter(|rule| self.table.rule(rule).is_some_and(has_useless_allow_addresses));
         rules.map(|rule| {
             RouteFinding::of_host(&rule, format!("route {rule} {USELESS_ALLOW_ADDRESSES}"), USE_ALLOW_CLIENTS)
         })
@@ -165,7 +166,7 @@ impl State {
         let mut all: Vec<RouteFinding> = self.table.policy_findings().into_iter().map(RouteFinding::from).collect();
         let rules: Vec<RuleKey> = self.rules().collect();
         all.extend(self.rule_findings(None, &rules));
-        let served = rules.iter().filter_map(|rule| Some((rule, self.table.document(rule)?)));
+        let served = rules.iter().filter_map(|rule| Some((rule, self.table.rule(rule)?)));
         let bypasses = bypass::findings(served.filter(|(rule, _)| self.reserved(rule).is_none()));
         all.extend(bypasses.into_iter().map(RouteFinding::from));
         all

@@ -3,8 +3,9 @@
 use std::fmt;
 
 use roo_kv::Key;
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::policy::PolicyName;
+use roo_route::{Route, RuleKey};
 
 use super::protections::{Loss, weakened};
 use super::{State, value};
@@ -59,7 +60,7 @@ pub(crate) fn effects(
     };
     let covered = rules.filter(|rule| has_policy(before, rule) || has_policy(after, rule));
     let of_rule = |rule: RuleKey| {
-        let mut effects = after.document(&rule).map(|new| compare(before.document(&rule), new)).unwrap_or_default();
+        let mut effects = after.rule(&rule).map(|new| compare(before.rule(&rule), new)).unwrap_or_default();
         for item in after.exceptions(&rule) {
             let (Some(old), Some(new)) = (before.document_for(&rule, item), after.document_for(&rule, item)) else {
                 continue;
@@ -73,24 +74,24 @@ pub(crate) fn effects(
     covered.flat_map(of_rule).take(EFFECTS_MAX).collect()
 }
 
-fn compare(old: Option<&RouteDocument>, new: &RouteDocument) -> Vec<Effect> {
+fn compare(old: Option<&Route>, new: &Route) -> Vec<Effect> {
     let was_closed = old.is_some_and(|old| old.settings().closed.is_some());
     match (old, &new.settings().closed) {
-        (_, Some(reason)) => Vec::from_iter((!was_closed).then(|| Effect::Closed(reason.clone()))),
+        (_, Some(reason)) => Vec::from_iter((!was_closed).then(|| Effect::Closed(reason.to_string()))),
         _ if was_closed => Vec::from_iter((!new.refuses_strangers()).then_some(Effect::Opened)),
         (Some(old), None) => losses(old, new).into_iter().map(Effect::Lost).collect(),
         (None, None) => Vec::new(),
     }
 }
 
-fn losses(old: &RouteDocument, new: &RouteDocument) -> Vec<Loss> {
+fn losses(old: &Route, new: &Route) -> Vec<Loss> {
     if old == new || !admits_more(old, new) {
         return Vec::new();
     }
     weakened(&value::document(old), &value::document(new)).into_iter().filter(Loss::needs_consent).collect()
 }
 
-fn admits_more(old: &RouteDocument, new: &RouteDocument) -> bool {
+fn admits_more(old: &Route, new: &Route) -> bool {
     let (old, new) = (old.access(), new.access());
     !new.is_as_strict_as(&old) || !new.has_limits_of(&old)
 }

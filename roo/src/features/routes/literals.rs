@@ -3,7 +3,8 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use roo_proxy::{DestinationHost, IpNet, RouteDocument, RuleKey, Transport, is_blocked_address};
+use roo_proxy::{IpNet, is_blocked_address};
+use roo_route::{DestinationHost, Route, RuleKey, Transport};
 use serde_json::Value;
 
 use super::{placeholders, value};
@@ -13,8 +14,8 @@ pub(super) const USELESS_ALLOW_ADDRESSES: &str =
 pub(super) const USE_ALLOW_CLIENTS: &str = "use allow_clients (--allow-client, roo.clients.allow)";
 
 /// Each continues a sentence that starts with the rule.
-pub(crate) fn warnings(route: &RouteDocument) -> Vec<String> {
-    let mut warnings = if route.feature_level() > 1 { in_document(&value::document(route)) } else { Vec::new() };
+pub(crate) fn warnings(route: &Route) -> Vec<String> {
+    let mut warnings = if route.settings.is_some() { in_document(&value::document(route)) } else { Vec::new() };
     let is_unspecified = |host: &&DestinationHost| matches!(host, DestinationHost::Address(ip) if ip.is_unspecified());
     if let Some(host) = route.destinations().map(|to| &to.host).find(is_unspecified)
         && route.allow_addresses.is_empty()
@@ -35,12 +36,12 @@ pub(crate) fn warnings(route: &RouteDocument) -> Vec<String> {
 }
 
 /// Whether `allow_addresses` exempts nothing. Its author has then probably meant to restrict the clients.
-pub(super) fn has_useless_allow_addresses(route: &RouteDocument) -> bool {
+pub(super) fn has_useless_allow_addresses(route: &Route) -> bool {
     !route.allow_addresses.is_empty() && !route.allow_addresses.iter().any(|network| may_exempt(network, route))
 }
 
 /// Whether `network`, an entry of `allow_addresses`, may exempt an address that the route connects to.
-fn may_exempt(network: &IpNet, route: &RouteDocument) -> bool {
+fn may_exempt(network: &IpNet, route: &Route) -> bool {
     /// The fields with which a route connects to more than its destinations.
     const CALLS: [&str; 7] =
         ["auth.forward", "auth.forward_first", "auth.jwt", "auth.oidc", "error_pages", "domains", "policies"];
@@ -151,7 +152,7 @@ pub(super) fn unknown_lists(document: &Value, known: &[String]) -> Vec<String> {
 }
 
 /// As [`warnings`], for the Unix sockets outside `directories`.
-pub(super) fn forbidden_sockets(route: &RouteDocument, directories: &[PathBuf]) -> Vec<String> {
+pub(super) fn forbidden_sockets(route: &Route, directories: &[PathBuf]) -> Vec<String> {
     let sockets = route.destinations().filter_map(|to| match &to.host {
         DestinationHost::Unix(path) => Some(Path::new(&**path)),
         _ => None,
@@ -165,7 +166,7 @@ pub(super) fn forbidden_sockets(route: &RouteDocument, directories: &[PathBuf]) 
 
 #[cfg(test)]
 mod tests {
-    use roo_proxy::Scheme;
+    use roo_route::Scheme;
     use serde_json::json;
 
     use super::*;

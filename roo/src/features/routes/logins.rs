@@ -1,7 +1,8 @@
 //! Reports routes at which nobody can log in.
 
-use roo_proxy::policy::{Exception, NamedPolicy, PolicyName, ServiceUrl};
-use roo_proxy::{RouteDocument, RuleFinding, RuleKey, Scheme};
+use roo_proxy::RuleFinding;
+use roo_route::policy::{Exception, NamedPolicy, PolicyName, ServiceUrl};
+use roo_route::{Route, RuleKey, Scheme};
 
 use super::{State, bypass, value};
 
@@ -12,7 +13,7 @@ impl State {
             .flat_map(|name| self.policy(name).into_iter().flat_map(login_services).map(move |service| (name, service)))
             .collect();
         let of_rule = |rule: &RuleKey| {
-            let route = self.table.document(rule).filter(|_| rule.transport.is_none())?;
+            let route = self.table.rule(rule).filter(|_| rule.transport.is_none())?;
             self.covered_login_service(rule, route, &services).or_else(|| self.sign_on_over_http(rule, route))
         };
         rules.iter().filter_map(of_rule).collect()
@@ -21,7 +22,7 @@ impl State {
     fn covered_login_service(
         &self,
         rule: &RuleKey,
-        route: &RouteDocument,
+        route: &Route,
         services: &[(&PolicyName, ServiceUrl)],
     ) -> Option<RuleFinding> {
         let is_locked_out = |(name, service): &&(&PolicyName, ServiceUrl)| {
@@ -40,7 +41,7 @@ impl State {
     }
 
     /// A trusted proxy in front of Roo may have terminated TLS.
-    fn sign_on_over_http(&self, rule: &RuleKey, route: &RouteDocument) -> Option<RuleFinding> {
+    fn sign_on_over_http(&self, rule: &RuleKey, route: &Route) -> Option<RuleFinding> {
         let is_plain =
             rule.origin.scheme == Scheme::Http && !self.trusts_proxies && !self.table.has_https(&rule.origin.host);
         if !is_plain || !route.needs_https_login() {

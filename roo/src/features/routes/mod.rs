@@ -41,8 +41,8 @@ use std::time::Duration;
 
 use roo_acme::Names;
 use roo_kv::{Key, Revision, WatchError};
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
+use roo_route::policy::NamedPolicy;
+use roo_route::{HostPattern, Origin, Route, Scheme};
 use rpds::RedBlackTreeMapSync;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -92,7 +92,7 @@ pub(crate) type Routes = RedBlackTreeMapSync<Key, Stored>;
 pub(crate) struct Stored {
     pub(crate) revision: Revision,
     /// What it says, with its secrets and without named policies and pauses; or why it can't be understood.
-    pub(crate) parsed: Result<(Origin, RouteDocument), String>,
+    pub(crate) parsed: Result<(Origin, Route), String>,
     /// Where it is served, if only with 503. `None` if its key is invalid.
     pub(crate) served: Option<Origin>,
 }
@@ -279,7 +279,7 @@ impl RouteCache {
 }
 
 impl Decoder for Arc<Vault> {
-    fn route(&self, key: &Key, value: &[u8]) -> Result<RouteDocument, String> {
+    fn route(&self, key: &Key, value: &[u8]) -> Result<Route, String> {
         value::decode(self, key, value)
     }
 

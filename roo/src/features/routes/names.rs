@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use roo_acme::{IssuerKind, Keys, wildcard_above};
 use roo_kv::Key;
-use roo_proxy::{CATCH_ALL_CERTIFICATE, HostPattern, Origin, Route, Scheme};
+use roo_proxy::CATCH_ALL_CERTIFICATE;
+use roo_route::{CertificateIssuer, HostPattern, Origin, Route, Scheme};
 
 use super::Stored;
 use super::table_builder::TableBuilder;
@@ -41,12 +42,15 @@ impl TableBuilder {
         let wanted = host.as_ref().map(|host| self.keys_of(&host.to_string()));
         // No CA is asked on behalf of unknown hosts.
         let issuer_of = |host: HostPattern| match host.is_any() {
-            true => Some("internal".to_owned()),
+            true => Some(CertificateIssuer::Internal),
             false => self.state.table.certificate_issuer(&host),
         };
         let is_rationed = host.as_ref().is_some_and(|host| !host.is_any() && host.to_string() != name);
         let issuer = host.and_then(issuer_of);
-        let issuer = issuer.map(|issuer| if issuer == "acme" { IssuerKind::Acme } else { IssuerKind::Internal });
+        let issuer = issuer.map(|issuer| match issuer {
+            CertificateIssuer::Acme => IssuerKind::Acme,
+            CertificateIssuer::Internal => IssuerKind::Internal,
+        });
         if self.names.get(name).copied() == wanted
             && self.names.issuer(name) == issuer
             && self.names.is_rationed(name) == is_rationed

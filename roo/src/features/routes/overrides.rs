@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roo_kv::Key;
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 
 use super::table_builder::TableBuilder;
 use crate::store::keys;
 
 /// Rules that replace the stored ones on this node, by key. `None` hides a stored rule.
-pub(crate) type LocalOverrides = BTreeMap<Key, Option<RouteDocument>>;
+pub(crate) type LocalOverrides = BTreeMap<Key, Option<Route>>;
 
 impl TableBuilder {
     /// Replaces all overrides. Returns whether the names have changed.

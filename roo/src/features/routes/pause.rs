@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use roo_proxy::policy::{Maintenance, NamedPolicy};
-use roo_proxy::{HostPattern, IpNet, RuleKey, RuleKeyError, Scheme};
+use roo_proxy::IpNet;
+use roo_route::policy::{Maintenance, NamedPolicy};
+use roo_route::{HostPattern, RuleKey, RuleKeyError, Scheme};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -89,7 +90,7 @@ impl fmt::Display for Target {
 /// Parses the `maintenance` field of a route document.
 pub(crate) fn maintenance(field: &Value) -> Result<Option<Maintenance>, String> {
     let policy = NamedPolicy::parse(json!({ "maintenance": field }).to_string().as_bytes());
-    Ok(policy.map_err(|error| error.to_string())?.settings().maintenance.clone())
+    Ok(policy.map_err(|error| error.to_string())?.settings().maintenance.on().cloned())
 }
 
 impl Pause {

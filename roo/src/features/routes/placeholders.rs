@@ -1,6 +1,6 @@
 //! Finds the placeholders of nginx, Caddy, Apache and HAProxy, which Roo would send as text, in every template field.
 
-use roo_proxy::fields::{self, Field};
+use roo_route::fields::{self, Field};
 use serde_json::Value;
 
 use super::{Invalid, value};

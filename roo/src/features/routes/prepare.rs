@@ -5,26 +5,22 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use roo_kv::{Key, SealError};
-use roo_proxy::fields::{self, Field};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteError, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::fields::{self, Field};
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Route, RouteError, RuleKey};
 use serde_json::Value;
 
 use super::validate::check;
-use super::{Invalid, credentials, level, placeholders, secrets, value};
+use super::{Invalid, credentials, placeholders, secrets, value};
 use crate::store::vault::Vault;
-
-/// The longest route that a node of feature level 6 reads.
-const KEPT_TEXT_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Writer {
     /// An administrator's token, or the node's own file.
     Admin,
     /// Any other token.
-    Scoped {
-        cluster_level: u8,
-    },
+    Scoped,
     Labels,
 }
 
@@ -46,13 +42,11 @@ pub(crate) type Replaced<'a> = Option<&'a dyn Fn() -> Value>;
 /// A route that may be stored.
 #[derive(Debug)]
 pub(crate) struct Prepared {
-    pub(crate) route: RouteDocument,
-    /// The feature level that the cluster needs for it.
-    pub(crate) level: u8,
+    pub(crate) route: Route,
 }
 
 /// Checks a route that is parsed already.
-pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: RouteDocument) -> Result<Prepared, Refusal> {
+pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: Route) -> Result<Prepared, Refusal> {
     check(rule, &route)?;
     if writer != Writer::Labels && route.source.as_deref().is_some_and(value::is_from_labels) {
         let hint = "leave `source` out: Roo removes routes from labels when their service is gone";
@@ -62,14 +56,13 @@ pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: RouteDocument) 
     writer.check(|| route.admin_field())?;
     // Such a route would use the certificates of all hosts.
     writer.check(|| fields::get("terminate_tls").filter(|_| rule.origin.host.is_any() && route.terminates_tls()))?;
-    // Below level 4 the field would make the write fail.
-    if matches!(writer, Writer::Scoped { cluster_level: 4.. })
+    if writer == Writer::Scoped
         && rule.transport.is_none()
         && (route.may_affect_other_routes() || route.directory().is_some())
     {
         route.set_scoped(true);
     }
-    Ok(Prepared { level: level::needed(rule, &route), route })
+    Ok(Prepared { route })
 }
 
 /// Parses the text of a route for [`prepare`]. Adds the size of its regular expressions to `regex_bytes`, also if it fails.
@@ -78,8 +71,8 @@ pub(crate) fn parse(
     text: &[u8],
     replaced: Replaced<'_>,
     regex_bytes: &mut usize,
-) -> Result<RouteDocument, Invalid> {
-    let (route, bytes) = RouteDocument::parse_measured(&with_secrets(writer, text, replaced)?);
+) -> Result<Route, Invalid> {
+    let (route, bytes) = Route::parse_measured(&with_secrets(writer, text, replaced)?);
     *regex_bytes += bytes;
     let route = route.map_err(Invalid::located)?;
     let has_urls = !route.settings().redirects.is_empty() || !route.settings().rewrites.is_empty();
@@ -146,10 +139,9 @@ impl Writer {
 impl Prepared {
     /// The value to store. That is the user's `text` if it has no secrets and every node reads it as this route.
     pub(crate) fn seal(&self, vault: &Vault, key: &Key, text: Option<Bytes>) -> Result<Bytes, SealError> {
-        let is_same = |text: &Bytes| RouteDocument::parse(text).is_ok_and(|read| read == self.route);
-        // The feature level is that of the canonical form, which may be shorter.
+        let is_same = |text: &Bytes| Route::parse(text).is_ok_and(|read| read == self.route);
         let is_public = || !self.route.has_secrets() && !credentials::are_in(&self.route);
-        let text = text.filter(|text| is_public() && text.len() <= KEPT_TEXT_BYTES_MAX && is_same(text));
+        let text = text.filter(|text| is_public() && is_same(text));
         text.map_or_else(|| value::encode(vault, key, &self.route), Ok)
     }
 }
@@ -170,7 +162,7 @@ fn with_secrets<'a>(writer: Writer, text: &'a [u8], replaced: Replaced<'_>) -> R
 
 /// The route that an administrator's write of `text` would store, whatever its `source`.
 #[cfg(test)]
-pub(crate) fn validate(rule: &RuleKey, text: &[u8]) -> Result<RouteDocument, Refusal> {
+pub(crate) fn validate(rule: &RuleKey, text: &[u8]) -> Result<Route, Refusal> {
     Ok(prepare(Writer::Labels, rule, parse(Writer::Labels, text, None, &mut 0)?)?.route)
 }
 
@@ -200,39 +192,38 @@ mod tests {
             (r#""source": "docker:shop""#, [true, true, false]),
             (r#""allow_addresses": []"#, [false; 3]),
         ] {
-            let writers = [Writer::Admin, Writer::Scoped { cluster_level: 4 }, Writer::Labels];
+            let writers = [Writer::Admin, Writer::Scoped, Writer::Labels];
             assert_eq!(writers.map(|writer| refusal(writer, "a.example:http", fields).is_some()), expected, "{fields}");
         }
     }
 
     #[test]
-    fn terminating_tls_for_every_name_needs_an_administrator_and_level_4() {
-        let level = |writer, rule: &str| {
+    fn terminating_tls_for_every_name_needs_an_administrator() {
+        let may_write = |writer, rule: &str| {
             let route = r#"{"to": "tcp://a:1", "terminate_tls": true}"#.parse().expect("a route");
-            prepare(writer, &rule.parse().expect("a rule"), route).ok().map(|prepared| prepared.level)
+            prepare(writer, &rule.parse().expect("a rule"), route).is_ok()
         };
-        let scoped = Writer::Scoped { cluster_level: 4 };
-        let levels = [level(Writer::Admin, "*:1:tcp"), level(scoped, "*:1:tcp"), level(scoped, "a.test:1:tcp")];
-        assert_eq!(levels, [Some(4), None, Some(2)]);
+        assert!(may_write(Writer::Admin, "*:1:tcp"));
+        assert!(!may_write(Writer::Scoped, "*:1:tcp"));
+        assert!(may_write(Writer::Scoped, "a.test:1:tcp"));
     }
 
     #[test]
-    fn a_scoped_route_is_marked_once_the_cluster_understands_that() {
+    fn a_scoped_route_is_marked_if_it_may_affect_others() {
         let policy = NamedPolicy::parse(br#"{"hsts": true}"#).expect("a policy");
         for (writer, fields, is_scoped) in [
-            (Writer::Scoped { cluster_level: 4 }, r#""policies": "p", "scoped": false, "hsts": false"#, true),
-            (Writer::Scoped { cluster_level: 4 }, r#""domains": {"ask": "/check"}"#, true),
-            (Writer::Scoped { cluster_level: 4 }, r#""files": {"root": "/srv/team"}"#, true),
-            (Writer::Scoped { cluster_level: 4 }, r#""compress": true"#, false),
-            (Writer::Scoped { cluster_level: 3 }, r#""domains": {"ask": "/check"}"#, false),
+            (Writer::Scoped, r#""policies": "p", "scoped": false, "hsts": false"#, true),
+            (Writer::Scoped, r#""domains": {"ask": "/check"}"#, true),
+            (Writer::Scoped, r#""files": {"root": "/srv/team"}"#, true),
+            (Writer::Scoped, r#""compress": true"#, false),
             (Writer::Admin, r#""domains": {"ask": "/check"}"#, false),
         ] {
             let route = format!(r#"{{"to": "http://a", {fields}}}"#).parse().expect("a route");
             let prepared = prepare(writer, &"a.example:https".parse().expect("a rule"), route).expect(fields);
-            let stored: RouteDocument = prepared.route.to_json().parse().expect("a route");
+            let stored: Route = prepared.route.to_json().parse().expect("a route");
             let served = stored.with_policies(|_| Some(&policy)).expect("no conflict");
-            assert_eq!((served.is_scoped(), prepared.level == 4), (is_scoped, is_scoped), "{fields}");
-            assert!(stored == prepared.route && served.settings().hsts.is_none(), "{fields}");
+            assert_eq!(*served.scoped, is_scoped, "{fields}");
+            assert!(stored == prepared.route && !served.settings().hsts.is_on(), "{fields}");
         }
     }
 

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use roo_proxy::RouteDocument;
-use roo_proxy::fields::{self, Field, Kind};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::trust::has_older_list;
+use roo_route::Route;
+use roo_route::fields::{self, Field, Kind};
+use roo_route::parse::revocation_list::has_older_list;
+use roo_route::policy::{NamedPolicy, PolicyName};
 use serde_json::{Value, json};
 
 use super::value;
@@ -83,8 +83,8 @@ fn older_list(before: &Value, after: &Value) -> Option<Loss> {
 
 /// As [`weakened`], with the named policies merged in if `policy` finds them all.
 pub(crate) fn weakened_route<'a>(
-    before: &RouteDocument,
-    after: &RouteDocument,
+    before: &Route,
+    after: &Route,
     policy: impl Fn(&PolicyName) -> Option<&'a NamedPolicy>,
 ) -> Vec<Loss> {
     match (before.with_policies(&policy), after.with_policies(&policy)) {

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use roo_proxy::RouteDocument;
-use roo_proxy::fields::{self, Field, Kind};
-use roo_proxy::policy::{REDACTED, visit_secrets};
+use roo_route::Route;
+use roo_route::fields::{self, Field, Kind};
+use roo_route::policy::{REDACTED, visit_secrets};
 use serde_json::Value;
 
 use super::{Invalid, credentials, value};
@@ -61,7 +61,7 @@ pub(crate) fn restore(document: &mut Value, secrets: Vec<String>) {
 
 /// The document in `value`, if it has a placeholder: it was read without its secrets and is being written back.
 pub(crate) fn with_placeholders(value: &[u8]) -> Option<Value> {
-    let mut document = RouteDocument::unchecked_json(value).ok()?;
+    let mut document = Route::unchecked_json(value).ok()?;
     let mut found = !credentials::placeholders(&mut document).is_empty();
     visit_secrets(&mut document, |text: &mut String| found |= text.ends_with(REDACTED));
     found.then_some(document)

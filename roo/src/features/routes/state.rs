@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roo_kv::{Key, Revision, Store};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{HostName, InheritanceEffect, RouteDocument, RouteTable, RuleKey, ShellWord};
+use roo_proxy::{InheritanceEffect, RouteTable};
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{HostName, Route, RuleKey, ShellWord};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
@@ -131,7 +132,7 @@ impl State {
             .map(|(target, _)| format!("route {rule} is paused; `roo route resume {}` ends that", ShellWord(target)));
         let own = keys::rule(rule);
         let found = of_host.iter().filter(|it| it.is_shown(|key| *key == own || shown(key)) && !self.is_accepted(it));
-        let literals = self.table.document(rule).map(|route| {
+        let literals = self.table.rule(rule).map(|route| {
             [
                 Vec::from_iter(literals::in_rule(rule)),
                 literals::warnings(route),
@@ -168,7 +169,7 @@ impl State {
         let may_be_closed = move |stored: &Stored| {
             has_host_policies
                 || stored.served.as_ref().is_none_or(|origin| self.table.is_protected(&origin.host))
-                || stored.route().is_none_or(RouteDocument::restricts_access)
+                || stored.route().is_none_or(Route::restricts_access)
         };
         let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
         let is_reserved = move |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
@@ -184,7 +185,7 @@ impl State {
         if let Some(rule) = stored.served.as_ref().and_then(|_| keys::rule_of(key.as_str())) {
             row.origin = rule.origin_text();
             row.path = Some(rule.path.as_str().to_owned());
-            row.protected = Some(self.table.document(&rule).is_some_and(RouteDocument::restricts_access));
+            row.protected = Some(self.table.rule(&rule).is_some_and(Route::restricts_access));
             let covering = self.table.host_policies(&rule).into_iter().map(ToString::to_string);
             row.host_policies = covering.collect();
             row.inherited =
@@ -201,7 +202,7 @@ impl State {
         match &stored.parsed {
             Ok((_, route)) => {
                 row.to = Some(route.urls().collect());
-                let redirect = route.settings().redirects.first().filter(|_| route.to.is_empty());
+                let redirect = route.settings().redirects.first().filter(|_| route.to.upstreams().is_empty());
                 row.redirect = redirect.map(|redirect| redirect.to.clone());
                 row.source = stored.source().map(str::to_owned);
                 row.policies = Some(route.settings().policies.iter().map(ToString::to_string).collect());
@@ -213,7 +214,7 @@ impl State {
 }
 
 impl Stored {
-    pub(crate) fn route(&self) -> Option<&RouteDocument> {
+    pub(crate) fn route(&self) -> Option<&Route> {
         self.parsed.as_ref().ok().map(|(_, route)| route)
     }
 

@@ -1,6 +1,6 @@
 //! Which routes somebody may have meant who asked for a host that has none.
 
-use roo_proxy::{HostName, HostPattern, Origin, Scheme};
+use roo_route::{HostName, HostPattern, Origin, Scheme};
 
 /// A route that does not serve what was asked for, but is close to it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roo_acme::Names;
 use roo_kv::{Batch, Entry, Event, Key, Revision};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{Origin, RouteDocument, RouteError, RuleKey};
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Origin, Route, RouteError, RuleKey, Switch};
 
 use super::dashboard::SsoRoute;
 use super::pause::Target;
@@ -16,7 +16,7 @@ use crate::store::keys;
 
 /// Decodes stored values. The vault in production; tests need no store with it.
 pub(super) trait Decoder: Send {
-    fn route(&self, key: &Key, value: &[u8]) -> Result<RouteDocument, String>;
+    fn route(&self, key: &Key, value: &[u8]) -> Result<Route, String>;
     fn policy(&self, key: &Key, value: &[u8]) -> Result<NamedPolicy, String>;
 }
 
@@ -34,7 +34,7 @@ pub(super) struct TableBuilder {
     /// The values under [`keys::POLICY_HOSTS_PREFIX`].
     policy_hosts: BTreeMap<PolicyName, Bytes>,
     /// Changes of one origin that wait for [`TableBuilder::flush_rules`].
-    pending: Vec<(RuleKey, Option<RouteDocument>)>,
+    pending: Vec<(RuleKey, Option<Route>)>,
 }
 
 impl TableBuilder {
@@ -90,7 +90,7 @@ impl TableBuilder {
         for (key, entry) in changes(batch, present) {
             let name = key.as_str().strip_prefix(keys::PAUSE_PREFIX).unwrap_or_default();
             let Ok(target) = name.parse::<Target>() else { continue };
-            let covered: Vec<(RuleKey, RouteDocument)> = (self.state.under(&target.prefix()))
+            let covered: Vec<(RuleKey, Route)> = (self.state.under(&target.prefix()))
                 .filter_map(|(key, stored)| Some((keys::rule_of(key.as_str())?, stored.route()?.clone())))
                 .collect();
             let pause = entry.map(|entry| serde_json::from_slice(&entry.value).unwrap_or_default());
@@ -150,7 +150,7 @@ impl TableBuilder {
     }
 
     /// Serves the stored route, or closes the rule.
-    fn load(&mut self, key: &Key, rule: &RuleKey, entry: &Entry) -> Result<RouteDocument, String> {
+    fn load(&mut self, key: &Key, rule: &RuleKey, entry: &Entry) -> Result<Route, String> {
         let decoded = self.decoder.route(key, &entry.value);
         match &decoded {
             Ok(route) => {
@@ -159,20 +159,20 @@ impl TableBuilder {
             }
             Err(error) => {
                 tracing::warn!(%key, error, "a stored route is invalid; its requests get 503");
-                self.change_rule(rule, Some(RouteDocument::closed_from(&value::redacted(&entry.value), error)));
+                self.change_rule(rule, Some(Route::closed_from(&value::redacted(&entry.value), error)));
                 self.failed.insert(key.clone(), entry.clone());
             }
         }
         decoded
     }
 
-    fn serve(&mut self, rule: &RuleKey, route: RouteDocument) {
+    fn serve(&mut self, rule: &RuleKey, route: Route) {
         self.change_rule(rule, Some(self.with_pause(rule, route)));
     }
 
-    fn with_pause(&self, rule: &RuleKey, mut route: RouteDocument) -> RouteDocument {
+    fn with_pause(&self, rule: &RuleKey, mut route: Route) -> Route {
         if let Some(maintenance) = self.state.pauses.maintenance(rule) {
-            route.settings_mut().maintenance = Some(maintenance);
+            route.settings_mut().maintenance = Switch::On(maintenance);
         }
         route
     }
@@ -186,7 +186,7 @@ impl TableBuilder {
     }
 
     /// Queues the change of a stored rule, unless it is for the dashboard's host. A local override takes precedence.
-    fn change_rule(&mut self, rule: &RuleKey, mut route: Option<RouteDocument>) {
+    fn change_rule(&mut self, rule: &RuleKey, mut route: Option<Route>) {
         if self.state.reserved(rule).is_some() {
             return;
         }
@@ -277,9 +277,9 @@ fn canonical_rule(key: &Key) -> Result<RuleKey, String> {
 }
 
 /// Earlier releases stored a CA file whole, with a private key if it held one.
-fn warn_of_private_key(key: &Key, route: &RouteDocument, value: &[u8]) {
+fn warn_of_private_key(key: &Key, route: &Route, value: &[u8]) {
     let has_ca = route.tls.ca.is_some() || route.client_tls.ca.is_some();
-    if has_ca && let Err(RouteError::PrivateKey { field }) = RouteDocument::parse_new(value) {
+    if has_ca && let Err(RouteError::PrivateKey { field }) = Route::parse_new(value) {
         tracing::warn!(%key, field, "a stored route holds an unencrypted private key; write the route again without it, and replace the key");
     }
 }

@@ -7,8 +7,8 @@ use super::*;
 struct Plain;
 
 impl Decoder for Plain {
-    fn route(&self, _: &Key, value: &[u8]) -> Result<RouteDocument, String> {
-        RouteDocument::parse(value).map_err(|error| error.to_string())
+    fn route(&self, _: &Key, value: &[u8]) -> Result<Route, String> {
+        Route::parse(value).map_err(|error| error.to_string())
     }
 
     fn policy(&self, _: &Key, value: &[u8]) -> Result<NamedPolicy, String> {
@@ -131,7 +131,7 @@ fn a_route_that_is_not_understood_is_closed_until_it_decodes() {
     /// As a vault that has since received the secret.
     struct Unlocked;
     impl Decoder for Unlocked {
-        fn route(&self, key: &Key, _: &[u8]) -> Result<RouteDocument, String> {
+        fn route(&self, key: &Key, _: &[u8]) -> Result<Route, String> {
             Plain.route(key, b"http://a")
         }
 

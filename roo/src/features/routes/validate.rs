@@ -1,7 +1,8 @@
 //! The checks of a route that its parser cannot make.
 
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteError, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Route, RouteError, RuleKey};
 
 use super::{State, certificate_keys};
 
@@ -22,7 +23,7 @@ pub(crate) struct Invalid {
 }
 
 /// Whether `route` can be served under `rule`.
-pub(super) fn check(rule: &RuleKey, route: &RouteDocument) -> Result<(), Invalid> {
+pub(super) fn check(rule: &RuleKey, route: &Route) -> Result<(), Invalid> {
     route.check(rule)?;
     let invalid = |field: &str, message, hint| Invalid { field: Some(field.to_owned()), message, hint };
     certificate_keys(route).map_err(|message| invalid("certificate_key", message, None))?;

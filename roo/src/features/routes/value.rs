@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use roo_kv::{Key, Op, SealError};
-use roo_proxy::RouteDocument;
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-pub(crate) use roo_proxy::{CONTAINER_SOURCE_PREFIX, SWARM_SOURCE_PREFIX, is_from_labels};
+use roo_route::Route;
+use roo_route::policy::{NamedPolicy, PolicyName};
+pub(crate) use roo_route::{CONTAINER_SOURCE_PREFIX, SWARM_SOURCE_PREFIX, is_from_labels};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -26,7 +26,7 @@ enum Sealed {
 }
 
 /// The value to store under `key`. With secrets it differs on each call, so compare the results of [`decode`].
-pub(crate) fn encode(vault: &Vault, key: &Key, route: &RouteDocument) -> Result<Bytes, SealError> {
+pub(crate) fn encode(vault: &Vault, key: &Key, route: &Route) -> Result<Bytes, SealError> {
     let has_credentials = vault.feature_level() >= credentials::LEVEL && credentials::are_in(route);
     if !route.has_secrets() && !has_credentials {
         return Ok(route.to_json().into());
@@ -42,9 +42,9 @@ pub(crate) fn encode(vault: &Vault, key: &Key, route: &RouteDocument) -> Result<
 }
 
 /// The route stored under `key`, with its secrets.
-pub(crate) fn decode(vault: &Vault, key: &Key, value: &[u8]) -> Result<RouteDocument, String> {
+pub(crate) fn decode(vault: &Vault, key: &Key, value: &[u8]) -> Result<Route, String> {
     let Some((mut document, record)) = envelope::split(value) else {
-        return RouteDocument::parse(value).map_err(|error| error.to_string());
+        return Route::parse(value).map_err(|error| error.to_string());
     };
     let plain = vault.open(key, &record).map_err(|error| format!("cannot decrypt the route's secrets: {error}"))?;
     match serde_json::from_slice(&plain).map_err(|_| "the route's secrets have an unknown format")? {
@@ -54,7 +54,7 @@ pub(crate) fn decode(vault: &Vault, key: &Key, value: &[u8]) -> Result<RouteDocu
             credentials::restore(&mut document, credentials);
         }
     }
-    RouteDocument::parse(document.to_string().as_bytes()).map_err(|error| error.to_string())
+    Route::parse(document.to_string().as_bytes()).map_err(|error| error.to_string())
 }
 
 /// The stored value without its secrets.
@@ -65,7 +65,7 @@ pub(crate) fn redacted(value: &Bytes) -> Bytes {
 /// As [`redacted`], also for a value from before its credentials were encrypted, which a watch can still replay.
 pub(crate) fn without_credentials(value: &Bytes) -> Bytes {
     let value = redacted(value);
-    let Ok(mut document) = RouteDocument::unchecked_json(&value) else { return value };
+    let Ok(mut document) = Route::unchecked_json(&value) else { return value };
     if credentials::redact(&mut document).is_empty() { value } else { document.to_string().into() }
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn source(value: &[u8]) -> Option<String> {
 }
 
 /// The canonical document of a route, with its secrets.
-pub(crate) fn document(route: &RouteDocument) -> Value {
+pub(crate) fn document(route: &Route) -> Value {
     serde_json::from_str(&route.to_json()).unwrap_or_default()
 }
 

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use roo_proxy::{Control, RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{Control, RouteTable};
+use roo_route::{Route, RuleKey};
 
 use super::State;
 use crate::input::printable;
@@ -33,9 +34,9 @@ impl fmt::Display for WebRootProblem {
 /// A warning for each route of another host that loses files, because `rule` has their directory in `accel_redirect`.
 pub(crate) fn hidden_by_downloads(state: &State, rule: &RuleKey) -> Vec<String> {
     let mut warnings = Vec::new();
-    for directory in state.table.document(rule).into_iter().flat_map(RouteDocument::accel_directories) {
+    for directory in state.table.rule(rule).into_iter().flat_map(Route::accel_directories) {
         let serves_parent = |other: &RuleKey| {
-            let served = state.table.document(other).and_then(RouteDocument::directory);
+            let served = state.table.rule(other).and_then(Route::directory);
             served.is_some_and(|served| directory.starts_with(served) && directory != served)
         };
         let others = state.rules().filter(|other| other.origin.host != rule.origin.host && serves_parent(other));
@@ -58,7 +59,7 @@ pub(crate) async fn check_on_node(
 ) -> Vec<WebRootProblem> {
     let (table, roots) = (table.clone(), control.file_roots());
     let is_in_roots = |directory: &Path| roots.iter().any(|root| directory.starts_with(root));
-    rules.retain(|rule| table.document(rule).and_then(RouteDocument::directory).is_some_and(is_in_roots));
+    rules.retain(|rule| table.rule(rule).and_then(Route::directory).is_some_and(is_in_roots));
     if rules.is_empty() {
         return Vec::new();
     }
@@ -70,7 +71,7 @@ pub(crate) async fn check_on_node(
 pub(crate) fn check(table: &RouteTable, rules: &[RuleKey], file_roots: &[PathBuf]) -> Vec<WebRootProblem> {
     let file_roots: Vec<_> = file_roots.iter().filter_map(|root| root.canonicalize().ok()).collect();
     let mut by_directory = BTreeMap::<&Path, Vec<_>>::new();
-    for (rule, route) in rules.iter().filter_map(|rule| Some((rule, table.document(rule)?))) {
+    for (rule, route) in rules.iter().filter_map(|rule| Some((rule, table.rule(rule)?))) {
         route.directory().into_iter().for_each(|path| by_directory.entry(path).or_default().push((rule, route)));
     }
     let deadline = Instant::now() + TIMEOUT;
@@ -83,7 +84,7 @@ struct WebRoot<'a> {
     table: &'a RouteTable,
     directory: &'a Path,
     /// Never empty.
-    rules: Vec<(&'a RuleKey, &'a RouteDocument)>,
+    rules: Vec<(&'a RuleKey, &'a Route)>,
 }
 
 impl WebRoot<'_> {
@@ -149,8 +150,8 @@ impl WebRoot<'_> {
     }
 
     /// The rules that get the request for a file, and have this directory.
-    fn serving(&self, file: &Path) -> impl Iterator<Item = (&RuleKey, &RouteDocument)> {
-        let taken = move |(rule, route): &(&RuleKey, &RouteDocument)| {
+    fn serving(&self, file: &Path) -> impl Iterator<Item = (&RuleKey, &Route)> {
+        let taken = move |(rule, route): &(&RuleKey, &Route)| {
             self.table.rule_for_path(&rule.origin, &url_path(rule, route, file))
         };
         self.rules.iter().filter_map(taken).filter(|(_, route)| route.directory() == Some(self.directory))
@@ -162,7 +163,7 @@ impl WebRoot<'_> {
     }
 }
 
-fn url_path(rule: &RuleKey, route: &RouteDocument, file: &Path) -> String {
-    let prefix = if route.settings().strip_prefix.is_some() { rule.path.without_final_slash() } else { "" };
+fn url_path(rule: &RuleKey, route: &Route, file: &Path) -> String {
+    let prefix = if route.settings().strip_prefix.is_on() { rule.path.without_final_slash() } else { "" };
     format!("{prefix}/{}", percent_encode(file.as_os_str().as_encoded_bytes(), ESCAPED))
 }

@@ -3,8 +3,9 @@
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use roo_proxy::files::SiteName;
-use roo_proxy::{Control, RouteDocument};
+use roo_proxy::Control;
+use roo_route::Route;
+use roo_route::files::SiteName;
 use serde::Deserialize;
 
 use crate::api::methods::{get, post, put};
@@ -133,8 +134,7 @@ fn writable(rights: &Rights, name: &str) -> Result<SiteName, ApiError> {
 
 fn check_unused(api: &SitesApi, rights: &Rights, name: &SiteName) -> Result<(), ApiError> {
     let state = api.routes.state();
-    let serves =
-        |route: &RouteDocument| route.files().is_some_and(|it| it.site() == Some(name) && api.control.has_files(it));
+    let serves = |route: &Route| route.files().is_some_and(|it| it.site() == Some(name) && api.control.has_files(it));
     let users: Vec<_> = state.routes.iter().filter(|(_, stored)| stored.route().is_some_and(serves)).collect();
     if users.is_empty() {
         return Ok(());

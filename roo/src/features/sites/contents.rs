@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use roo_kv::{Entry, Key, Revision};
-use roo_proxy::files::SiteName;
+use roo_route::files::SiteName;
 use serde::{Deserialize, Serialize};
 
 use super::SiteError;

@@ -6,7 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use roo_kv::{Event, Revision};
 use roo_proxy::Control;
-use roo_proxy::files::{Content, Site, SiteFile, SiteName, Sites};
+use roo_proxy::files::{Content, Site, SiteFile, Sites};
+use roo_route::files::SiteName;
 use tokio::sync::watch;
 
 use super::SiteError;

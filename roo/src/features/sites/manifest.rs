@@ -1,7 +1,7 @@
 //! Chunks, and the checks of a manifest.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use roo_proxy::files::is_served;
+use roo_route::files::is_served;
 
 use crate::features::sites::model::{Blob, Manifest};
 use crate::input::quote;

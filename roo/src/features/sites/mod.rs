@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roo_kv::{PutOptions, Revision, Store};
-use roo_proxy::files::SiteName;
+use roo_route::files::SiteName;
 use tokio::sync::{Semaphore, watch};
 
 use self::follow::Summary;

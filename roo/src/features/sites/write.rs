@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roo_kv::{Compare, Expect, Op, ReadLevel, Revision, Store, TXN_OPS_MAX, Test, Txn};
-use roo_proxy::ShellWord;
-use roo_proxy::files::SiteName;
+use roo_route::ShellWord;
+use roo_route::files::SiteName;
 
 use super::SiteError;
 use super::contents::{CHUNK_OVERHEAD, Contents, Entries, Record, Version};

@@ -26,7 +26,8 @@ use std::net::{TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use roo_proxy::{ListeningSocket, Scheme, StreamSocket, Transport};
+use roo_proxy::{ListeningSocket, StreamSocket};
+use roo_route::{Scheme, Transport};
 
 pub(crate) use child::{Taker, Waiting};
 pub(crate) use parent::{Giver, running_program};

@@ -46,11 +46,13 @@ pub(crate) fn take() -> Result<Option<Handed>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::process::upgrade::Name;
-    use roo_proxy::Scheme;
     use std::ffi::OsStr;
     use std::net::{TcpListener, TcpStream};
+
+    use roo_route::Scheme;
+
+    use super::*;
+    use crate::process::upgrade::Name;
 
     #[test]
     fn ports_stay_open_while_nobody_has_their_sockets() {

@@ -4,9 +4,9 @@ mod table;
 
 use roo_discovery::{InstanceId, RecordId, ServiceName};
 use roo_kv::Key;
-use roo_proxy::files::SiteName;
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{Origin, RuleKey};
+use roo_route::files::SiteName;
+use roo_route::policy::PolicyName;
+use roo_route::{Origin, RuleKey};
 
 pub(crate) use self::table::*;
 

@@ -4,8 +4,8 @@ mod keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::policy::NamedPolicy;
+use roo_route::{Route, RuleKey};
 use serde_json::{Map, Value, json};
 
 use self::keys::{Key, Keys};
@@ -125,7 +125,7 @@ impl Converter {
 
     /// A policy that cannot be expressed is written too: an earlier version must not stay in use.
     fn add_policy(&mut self, key: &str, mut effects: Effects) {
-        if effects.router.parse::<roo_proxy::policy::PolicyName>().is_err() {
+        if effects.router.parse::<roo_route::policy::PolicyName>().is_err() {
             return self.report(
                 key,
                 Severity::Error,
@@ -259,6 +259,6 @@ fn checked(rule: &str, document: Value) -> Result<Value, String> {
     let (scheme, rest) = rule.split_once("://").unwrap_or_default();
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let key = format!("{authority}:{scheme}{path}").parse::<RuleKey>().map_err(|error| error.to_string())?;
-    let route = RouteDocument::parse_new(document.to_string().as_bytes()).and_then(|route| route.check(&key));
+    let route = Route::parse_new(document.to_string().as_bytes()).and_then(|route| route.check(&key));
     route.map(|()| document).map_err(|error| error.to_string())
 }

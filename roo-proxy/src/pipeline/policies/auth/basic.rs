@@ -12,18 +12,17 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, Shared, WeakShared};
 use http::{HeaderValue, StatusCode};
+use roo_route::policy::PasswordHash;
 use zeroize::Zeroizing;
 
 use super::cache::Cache;
 use super::hashing::HashQueue;
 use super::{REQUIRED, credentials, unauthorized, unavailable};
-use crate::fields::keys;
 use crate::map::Map;
 use crate::message::failure::Refusal;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::{Decision, Policy};
-use crate::route::policy::PasswordHash;
 use crate::router::Entry;
 
 const WRONG_PASSWORD: Refusal =
@@ -34,7 +33,7 @@ const CREDENTIALS_BYTES_MAX: usize = 700;
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings().auth.as_ref()?.basic.as_ref()?;
-    let challenge = format!("Basic realm=\"{}\", charset=\"UTF-8\"", entry.route.get(keys::AUTH_REALM));
+    let challenge = format!("Basic realm=\"{}\", charset=\"UTF-8\"", *settings.realm);
     let challenge = HeaderValue::try_from(challenge).unwrap_or(HeaderValue::from_static("Basic"));
     let users =
         settings.users.iter().filter_map(|user| Some((user.name.clone(), PasswordHash::parse(&user.hash.0).ok()?)));

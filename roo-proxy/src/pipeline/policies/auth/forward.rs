@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{COOKIE, SET_COOKIE};
 use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
+use roo_route::policy::{ForwardAuth, ServiceUrl};
 
 use super::{REQUIRED, unavailable};
 use crate::codec::{Kind, normalized};
-use crate::fields::keys;
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::failure::{Failure, Refusal};
 use crate::message::local_reply::ROO_ERROR;
@@ -21,8 +21,6 @@ use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::{Decision, Policy};
 use crate::pipeline::response::ResponseHead;
 use crate::pipeline::routing::DOT_SEGMENT;
-use crate::route::policy::ForwardAuth;
-use crate::route::url::ServiceUrl;
 use crate::router::Entry;
 
 const DENIED: Refusal = Refusal { status: StatusCode::FORBIDDEN, reason: "auth-denied", message: "access is denied" };
@@ -35,14 +33,15 @@ const USER_HEADERS: [&str; 5] =
     ["remote-user", "x-authentik-username", "x-auth-request-user", "x-forwarded-user", "x-auth-request-email"];
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let compile = |settings: ForwardAuth| Forward {
+    let auth = entry.route.settings().auth.as_ref()?;
+    let compile = |settings: &ForwardAuth| Forward {
         client: SubrequestClient::new(entry, &settings.url.destination),
         url: settings.url.destination.to_string().into(),
-        service: settings.url,
-        copy_headers: settings.copy_headers,
-        timeout: settings.timeout.unwrap_or_else(|| entry.route.get(keys::FORWARD_AUTH_TIMEOUT)),
+        service: settings.url.clone(),
+        copy_headers: settings.copy_headers.clone(),
+        timeout: auth.timeout_of(settings),
     };
-    let services: Vec<Forward> = entry.route.auth_services().into_iter().map(compile).collect();
+    let services: Vec<Forward> = auth.services().map(compile).collect();
     (!services.is_empty()).then(|| Box::new(Services(services)) as Box<dyn Policy>)
 }
 

@@ -21,7 +21,7 @@ impl Policy for RemoveIdentity {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let names = listed(&explainer.entry.foreign_identity);
         let mut effect = format!("removes {names}, by which a login of this host may name the user");
-        if !explainer.entry.route.auth_services().is_empty() {
+        if explainer.entry.route.auth_services().next().is_some() {
             effect.push_str("; list such a header in auth.forward.copy_headers, or set it to {header.NAME}");
         }
         explainer.effect("headers.request", effect);

@@ -16,6 +16,8 @@ use http::header::{ACCEPT, LOCATION, USER_AGENT};
 use http::{HeaderValue, StatusCode};
 use jsonwebtoken::jwk::{Jwk, KeyAlgorithm};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header};
+use roo_route::policy::ServiceUrl;
+use roo_route::{Route, Scheme};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -23,9 +25,6 @@ use tokio::time::Instant;
 
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::request_id::RequestId;
-use crate::route::Route;
-use crate::route::origin::Scheme;
-use crate::route::url::ServiceUrl;
 use crate::router::Entry;
 use crate::worker::Worker;
 

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use http::{HeaderName, HeaderValue, StatusCode};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
+use roo_route::policy::{JwtKeys, decoding_key};
 use serde_json::Value;
 
 use super::cache::Cache;
@@ -23,7 +24,6 @@ use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::ban::NeedsLogin;
 use crate::pipeline::policies::{Decision, Policy};
-use crate::route::policy::{JwtKeys, decoding_key};
 use crate::router::Entry;
 use crate::router::log_once::LogOnce;
 

@@ -8,7 +8,6 @@ use http::header::CONTENT_ENCODING;
 use http::{HeaderValue, Response};
 
 use super::reply::set_body;
-use crate::fields::keys;
 use crate::pipeline::body::BodyTransform;
 use crate::pipeline::context::RequestContext;
 use crate::worker::Worker;
@@ -28,7 +27,7 @@ pub(in crate::pipeline) fn reuse_coding(
         set_body(context, response, body);
         return None;
     }
-    let bytes_max = usize::try_from(context.entry.route.get(keys::CACHE_MAX_BODY)).unwrap_or(usize::MAX);
+    let bytes_max = usize::try_from(*context.entry.route.settings().cache.on()?.max_body).unwrap_or(usize::MAX);
     let copy = Buffer::new(&worker.shared.cache, 0, bytes_max);
     Some(Box::new(Recording { transform, worker, body_id, coding, copy }))
 }

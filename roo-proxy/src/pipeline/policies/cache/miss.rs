@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::header::{AGE, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, TRAILER};
 use http::{HeaderMap, HeaderName, StatusCode};
+use roo_route::files::X_ACCEL_REDIRECT;
 use tokio::time::Instant;
 
 use super::body::{self, Reader, Source};
@@ -19,7 +20,6 @@ use crate::message::cache_status::CacheStatus;
 use crate::message::failure::Failure;
 use crate::message::streaming;
 use crate::pipeline::context::{LocalReply, RequestContext};
-use crate::route::files::accel_redirect::X_ACCEL_REDIRECT;
 use crate::upstream::connection::UpstreamStream;
 use crate::worker::cache::{Buffer, Cache, Fetch, Freshness, Head, HitForMiss, Labels, Resource, Stage, Stored};
 

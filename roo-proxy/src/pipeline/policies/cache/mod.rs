@@ -105,7 +105,7 @@ fn enter(context: &mut RequestContext<'_>, phase: Phase, status: CacheStatus) {
 struct Cache(Arc<Settings>);
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    entry.route.has_cache().then(|| Box::new(Cache(Arc::new(Settings::of(entry)))) as _)
+    entry.route.settings().cache.on().map(|cache| Box::new(Cache(Arc::new(Settings::of(entry, cache)))) as _)
 }
 
 impl Policy for Cache {

@@ -10,19 +10,18 @@ use std::collections::BTreeSet;
 use http::header::{CACHE_CONTROL, COOKIE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use percent_encoding::percent_decode_str;
+use roo_route::Route;
+use roo_route::policy::HashBy;
+use roo_route::policy::placeholders::{Piece, pieces};
 
 use super::Settings;
 use super::miss::Miss;
 use crate::codec::{Claim, Field, Kind, Request, items, normalized};
-use crate::fields::keys;
 use crate::forward::RequestEdits;
 use crate::message::cache_status::CacheStatus;
 use crate::message::cookie;
 use crate::message::header_edits::HeaderEdits;
 use crate::pipeline::context::RequestContext;
-use crate::route::RouteDocument;
-use crate::route::policy::HashBy;
-use crate::route::policy::placeholders::{Piece, pieces};
 use crate::upstream::affinity::STICKY_PREFIX;
 use crate::worker::cache::{Freshness, Resource, response_key};
 
@@ -116,12 +115,12 @@ fn is_any(name: &[u8], names: &[&str]) -> bool {
 }
 
 /// The headers that the route fills from the request or balances by. Every upstream gets the client's address.
-pub(super) fn keyed_headers(route: &RouteDocument) -> Vec<HeaderName> {
+pub(super) fn keyed_headers(route: &Route) -> Vec<HeaderName> {
     let (settings, mut names) = (route.settings(), Vec::new());
     for (name, value) in settings.headers.iter().flat_map(|all| all.request.set.iter().chain(&all.request.add)) {
         let differs = |piece: &Piece| match piece {
             Piece::Text(_) | Piece::Host | Piece::Scheme | Piece::RequestId | Piece::User => false,
-            Piece::Path => route.has(keys::CACHE_IGNORE_QUERY),
+            Piece::Path => route.settings().cache.on().is_some_and(|cache| cache.ignore_query.is_set()),
             Piece::ClientIp => !ADDRESS_HEADERS.contains(name),
             _ => true,
         };

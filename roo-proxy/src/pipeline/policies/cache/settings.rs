@@ -6,11 +6,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use http::header::{CACHE_CONTROL, VARY};
 use http::{HeaderMap, HeaderName};
+use roo_route::policy::Cache;
 
 use super::freshness::CDN_CACHE_CONTROL;
 use super::request::keyed_headers;
 use super::version::Running;
-use crate::fields::{self, keys};
 use crate::router::Entry;
 use crate::worker::cache::Head;
 
@@ -43,17 +43,15 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn of(entry: &Entry) -> Settings {
+    pub(super) fn of(entry: &Entry, cache: &Cache) -> Settings {
         let route = &entry.route;
         let mut hasher = DefaultHasher::new();
         entry.origin.hash(&mut hasher);
-        for field in SHAPING.iter().map(|path| fields::get(path).expect("the table has the row")) {
-            route.value_of(field).map(|value| value.to_json(field)).hash(&mut hasher);
-        }
+        route.json_of(SHAPING.iter().copied()).hash(&mut hasher);
 
         let edits = route.settings().headers.as_ref().map(|all| all.response.clone()).unwrap_or_default();
         let always = edits.set.into_iter().chain(edits.add).map(|header| (true, header));
-        let defaults = route.get(keys::RESPONSE_HEADER_DEFAULTS).into_iter();
+        let defaults = edits.default.iter().cloned();
         let all = always.chain(defaults.map(|header| (edits.remove.contains(&header.0), header)));
         let mut edited = HeaderMap::new();
         let mut defaults = HeaderMap::new();
@@ -65,17 +63,16 @@ impl Settings {
             }
         }
 
-        let has_auth = route.settings().auth.as_ref().is_some_and(|auth| !auth.is_none());
         Settings {
-            ttl: route.get(keys::CACHE_TTL),
-            stale: route.get(keys::CACHE_STALE),
-            body_bytes_max: route.get(keys::CACHE_MAX_BODY).min(1 << 30) as usize,
-            ignored_cookies: route.get(keys::CACHE_IGNORE_COOKIES),
-            ignored_parameters: route.get(keys::CACHE_IGNORE_QUERY),
+            ttl: cache.ttl,
+            stale: *cache.stale,
+            body_bytes_max: (*cache.max_body).min(1 << 30) as usize,
+            ignored_cookies: cache.ignore_cookies.to_vec(),
+            ignored_parameters: cache.ignore_query.to_vec(),
             sticky_cookie: entry.sticky_cookie(),
             keyed_headers: keyed_headers(route),
-            has_accel_redirect: route.has(keys::ACCEL_REDIRECT),
-            has_login: has_auth || route.has(keys::OIDC) || !route.auth_services().is_empty(),
+            has_accel_redirect: route.accel_redirect.is_set(),
+            has_login: route.has_login(),
             edited,
             defaults,
             rule_hash: hasher.finish(),

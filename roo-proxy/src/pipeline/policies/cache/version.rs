@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 
 use arc_swap::Guard;
+use roo_route::DestinationHost;
 
 use super::Settings;
 use crate::pipeline::context::RequestContext;
-use crate::route::destination::DestinationHost;
-use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
+use crate::services::ServiceTable;
 use crate::upstream::address::Address;
 use crate::upstream::instance::Instance;
 use crate::worker::cache::Head;

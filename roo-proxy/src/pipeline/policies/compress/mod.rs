@@ -16,7 +16,6 @@ use self::encoder::Encoder;
 use self::encoding::Encoding;
 use super::{Decision, Policy};
 use crate::codec::items;
-use crate::fields::keys;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
@@ -36,7 +35,7 @@ struct Compress {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let types = entry.route.get(keys::COMPRESS_TYPES);
+    let types = entry.route.settings().compress_types.clone();
     entry.route.settings().compress.unwrap_or(types.is_some()).then(|| Box::new(Compress { types }) as _)
 }
 

@@ -12,24 +12,22 @@ use std::time::Duration;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, EXPIRES, SET_COOKIE, VARY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use percent_encoding::percent_decode;
+use roo_route::files::{MediaType, MediaTypes, X_ACCEL_REDIRECT};
+use roo_route::parse::shortened;
+use roo_route::policy::Pattern;
 
 use super::disk::{Disk, FileLookup};
 use super::headers::SentFile;
 use super::response::{Presentation, Representation};
 use super::{NOT_FOUND, NOT_READABLE, UNAVAILABLE};
 use crate::codec::Kind;
-use crate::fields::keys;
+use crate::files::directory::DiskError;
 use crate::message::failure::Refusal;
 use crate::net::log_throttle::LogThrottle;
-use crate::parse::shortened;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::policies::{Decision, Policy};
 use crate::pipeline::response::ResponseHead;
-use crate::route::files::accel_redirect::X_ACCEL_REDIRECT;
-use crate::route::files::directory::DiskError;
-use crate::route::files::media_type::{MediaType, MediaTypes};
-use crate::route::policy::Pattern;
 use crate::router::Entry;
 
 /// These describe the application's own body, which the file replaces.
@@ -89,7 +87,7 @@ pub(in crate::pipeline) struct Download {
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let mut by_prefix = Vec::new();
-    for (prefix, directory) in entry.route.get(keys::ACCEL_REDIRECT) {
+    for (prefix, directory) in entry.route.accel_redirect.to_vec() {
         by_prefix.push((PathBuf::from(prefix), Disk::for_accel_redirect(Path::new(&directory), entry)));
     }
     if by_prefix.is_empty() {
@@ -99,16 +97,16 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
     by_prefix.sort_by_key(|(prefix, _)| Reverse(prefix.components().count()));
     Some(Box::new(AccelRedirect(Arc::new(Directories {
         by_prefix,
-        denied: entry.route.get(keys::ACCEL_DENY),
-        indexes: entry.route.get(keys::FILES_INDEX),
-        types: MediaTypes::new(entry.route.get(keys::FILES_TYPES)),
+        denied: entry.route.accel_deny.clone(),
+        indexes: entry.route.settings().files.index.to_vec(),
+        types: MediaTypes::new(entry.route.settings().files.types.to_vec()),
         warnings: LogThrottle::with_burst(Duration::from_mins(1), 10),
     }))))
 }
 
 impl Policy for AccelRedirect {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        let directories = explainer.entry.route.get(keys::ACCEL_REDIRECT).into_iter();
+        let directories = explainer.entry.route.accel_redirect.to_vec().into_iter();
         let prefixes = Vec::from_iter(directories.map(|(prefix, directory)| format!("{prefix} ({directory})")));
         let effect = format!("sends the file that X-Accel-Redirect names below {}", listed(&prefixes));
         explainer.response_effect("accel_redirect", effect);

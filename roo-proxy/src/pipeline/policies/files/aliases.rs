@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use percent_encoding::utf8_percent_encode;
+use roo_route::files::SPECIAL;
 
 use super::order::{Role, steps};
 use super::search::Search;
 use super::source::original_of;
 use super::without_query;
-use crate::route::files::source::SPECIAL;
 use crate::router::Entry;
 use crate::router::conditions::MatchInput;
 use crate::router::guard::{Alias, AliasKind, GuardCheck};

@@ -5,15 +5,15 @@
 //! `/index.php` runs without the policy.
 
 use percent_encoding::utf8_percent_encode;
+use roo_route::fastcgi::SCRIPT_SUFFIX;
+use roo_route::files::SPECIAL;
+use roo_route::files::path::requested;
+use roo_route::policy::Exceptions;
+use roo_route::{HostPattern, PathPrefix};
 
 use super::search::Search;
 use super::without_query;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
-use crate::route::files::path::requested;
-use crate::route::files::source::SPECIAL;
-use crate::route::host::HostPattern;
-use crate::route::key::PathPrefix;
-use crate::route::policy::Exceptions;
+use crate::router::client_lists::excepts_client;
 use crate::router::rewrite::rewritten;
 use crate::router::spelling::{any_reading, below};
 
@@ -59,7 +59,7 @@ impl ExceptedScript<'_> {
 
     fn is_excepted_itself(&self, exceptions: &Exceptions) -> bool {
         let public_path = format!("{}/{}", self.removed_prefix, utf8_percent_encode(self.file, SPECIAL));
-        exceptions.has_client(&|| self.search.client) || exceptions.has_path(&public_path)
+        excepts_client(exceptions, &|| self.search.client) || exceptions.has_path(&public_path)
     }
 
     async fn is_outside_items(&self, exceptions: &Exceptions, path: &str) -> bool {

@@ -2,14 +2,13 @@
 
 use http::HeaderName;
 use http::header::EXPIRES;
+use roo_route::policy::HeaderRules;
 
-use crate::fields::keys;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::Policy;
 use crate::pipeline::policies::header_values::Templates;
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy::HeaderRules;
 use crate::router::Entry;
 
 /// Marks a request whose response gets `files.headers`.
@@ -30,7 +29,7 @@ struct Edits {
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let route = &entry.route;
-    if !route.has(keys::FILES_HEADERS) {
+    if !route.settings().files.headers.is_set() {
         return None;
     }
 
@@ -47,7 +46,7 @@ fn is_for_caches(name: &HeaderName) -> bool {
 
 impl Edits {
     fn of(entry: &Entry, includes: impl Fn(&HeaderName) -> bool) -> Edits {
-        let headers = entry.route.get(keys::FILES_HEADERS).into_iter().filter(|(name, _)| includes(name));
+        let headers = entry.route.settings().files.headers.to_vec().into_iter().filter(|(name, _)| includes(name));
         let (removed, set): (Vec<_>, _) = headers.partition(|(_, value)| value.is_empty());
         let remove = removed.into_iter().map(|(name, _)| name).collect();
 

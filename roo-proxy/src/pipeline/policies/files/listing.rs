@@ -11,8 +11,8 @@ use super::response::Representation;
 use super::search::Search;
 use super::source::Source;
 use super::without_query;
-use crate::route::files::directory::DiskError;
-use crate::route::files::site::entity_tag;
+use crate::files::directory::DiskError;
+use crate::files::site::entity_tag;
 
 pub(super) const ENTRIES_MAX: usize = 10_000;
 

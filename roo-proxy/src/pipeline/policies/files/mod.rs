@@ -28,6 +28,10 @@ use http::{HeaderValue, StatusCode};
 
 use self::disk::Disk;
 pub(super) use self::exceptions::compile_trial;
+use roo_route::Access;
+use roo_route::files::path::is_script_source;
+use roo_route::files::{FileSource, MediaType, MediaTypes};
+
 use self::headers::SentFile;
 use self::order::{Role, Step};
 use self::response::Presentation;
@@ -35,18 +39,13 @@ use self::script::Scripts;
 use self::search::{Found, Search};
 use super::{Decision, Policy, redirect};
 use crate::codec::{Request, items};
-use crate::fields::keys;
+use crate::files::directory::DiskError;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
 use crate::net::log_throttle::LogThrottle;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect};
 use crate::pipeline::response::ResponseHead;
-use crate::route::Access;
-use crate::route::files::FileSource;
-use crate::route::files::directory::DiskError;
-use crate::route::files::media_type::{MediaType, MediaTypes};
-use crate::route::files::path::is_script_source;
 use crate::router::index::AMBIGUOUS_PATH;
 use crate::router::spelling::below;
 use crate::router::{Entry, RouteTable};
@@ -208,12 +207,14 @@ impl Files {
             has_upstream: route.files().is_none(),
             steps: order::steps(route),
             immutable: route
-                .get(keys::FILES_IMMUTABLE)
+                .settings()
+                .files
+                .immutable
                 .iter()
                 .map(|path| path.trim_start_matches('/').into())
                 .collect(),
-            types: MediaTypes::new(route.get(keys::FILES_TYPES)),
-            has_headers: route.has(keys::FILES_HEADERS),
+            types: MediaTypes::new(route.settings().files.types.to_vec()),
+            has_headers: route.settings().files.headers.is_set(),
             access: route.access(),
             is_reported: AtomicBool::new(false),
             withheld_log: LogThrottle::with_burst(Duration::from_mins(1), 5),

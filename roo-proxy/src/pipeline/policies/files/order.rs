@@ -8,10 +8,9 @@
 
 use std::borrow::Cow;
 
-use crate::fields::keys;
-use crate::route::RouteDocument;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
-use crate::route::files::path::{DIRECTORY, END, PLACEHOLDER, tried};
+use roo_route::Route;
+use roo_route::fastcgi::SCRIPT_SUFFIX;
+use roo_route::files::path::{DIRECTORY, END, PLACEHOLDER, tried};
 
 /// `files.try` of a site, unless it is set.
 const CLEAN_URLS: &str = "{path}.html";
@@ -71,14 +70,14 @@ impl Step {
     }
 }
 
-pub(super) fn steps(route: &RouteDocument) -> Vec<Step> {
-    let written = route.get(keys::FILES_LOOKUP);
+pub(super) fn steps(route: &Route) -> Vec<Step> {
+    let written = route.settings().files.lookup.clone();
     let has_upstream = route.files().is_none();
-    let script = route.is_fastcgi().then(|| route.get(keys::FASTCGI_INDEX));
+    let script = route.is_fastcgi().then(|| route.settings().fastcgi.index.to_string());
     let is_default = written.is_none();
-    let mut indexes = route.get(keys::FILES_INDEX);
+    let mut indexes = route.settings().files.index.to_vec();
     let mut last_indexes = Vec::new();
-    if has_upstream && !route.has(keys::FILES_INDEX) {
+    if has_upstream && !route.settings().files.index.is_set() {
         if is_default {
             // An `index.html` must not take a page from the application.
             last_indexes = std::mem::take(&mut indexes);
@@ -88,12 +87,13 @@ pub(super) fn steps(route: &RouteDocument) -> Vec<Step> {
     }
 
     let items = written.unwrap_or_else(|| {
-        let tries = route.get(keys::FILES_TRY).or_else(|| route.files()?.site().map(|_| vec![CLEAN_URLS.to_owned()]));
+        let tries =
+            route.settings().files.tries.clone().or_else(|| route.files()?.site().map(|_| vec![CLEAN_URLS.to_owned()]));
         [PLACEHOLDER.to_owned(), DIRECTORY.to_owned()].into_iter().chain(tries.unwrap_or_default()).collect()
     });
 
     let mut steps = Vec::new();
-    let not_found = Step::new(Role::NotFound, &route.get(keys::FILES_NOT_FOUND));
+    let not_found = Step::new(Role::NotFound, &route.settings().files.not_found);
     let index = |name: &String| Step::new(Role::Index, name);
     for item in &items {
         match item.as_str() {
@@ -106,8 +106,10 @@ pub(super) fn steps(route: &RouteDocument) -> Vec<Step> {
 
     let ends = items.last().is_some_and(|last| last == END);
     if !has_upstream {
-        steps.extend(route.get(keys::FILES_LIST).then(|| Step::new(Role::Listing, "")));
-        steps.extend(route.get(keys::FILES_FALLBACK).filter(|_| !ends).map(|page| Step::new(Role::Fallback, &page)));
+        steps.extend(route.settings().files.list.then(|| Step::new(Role::Listing, "")));
+        steps.extend(
+            route.settings().files.fallback.as_ref().filter(|_| !ends).map(|page| Step::new(Role::Fallback, &page)),
+        );
     }
     if ends || !has_upstream {
         steps.push(not_found);

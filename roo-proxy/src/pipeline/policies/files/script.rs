@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
+use roo_route::fastcgi::{Application, SCRIPT_SUFFIX};
+use roo_route::files::path::{PLACEHOLDER, is_served, requested};
 
 use super::aliases::BypassedRule;
 use super::disk::Kind;
@@ -12,12 +14,9 @@ use super::order::{Role, Step};
 use super::search::{Found, Search};
 use super::withheld::Withheld;
 use super::{NOT_FOUND, without_query};
-use crate::fields::keys;
 use crate::forward::fastcgi::Script;
 use crate::message::failure::Refusal;
 use crate::message::path::has_parent_segment;
-use crate::route::fastcgi::{Application, SCRIPT_SUFFIX};
-use crate::route::files::path::{PLACEHOLDER, is_served, requested};
 use crate::router::Entry;
 use crate::router::conditions::tests_path;
 use crate::router::guard::AliasKind;
@@ -65,7 +64,7 @@ impl Scripts {
         let matches_path = route.settings().matching.as_ref().is_some_and(tests_path);
         Some(Scripts {
             application,
-            lists_remote_scripts: route.has(keys::FASTCGI_ROOT) && route.has(keys::FASTCGI_SCRIPTS),
+            lists_remote_scripts: route.settings().fastcgi.root.is_some() && route.settings().fastcgi.scripts.is_some(),
             removed: stripped.or_else(by_rewrite).unwrap_or_default().to_owned(),
             is_partial: !kept.is_empty() || matches_path,
             names_scripts: split_script(bare).is_some() || matches_path,

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
 use http::header::ACCEPT;
+use roo_route::files::path::{is_script_source, requested};
 
 use super::disk::{FileLookup, Kind};
 use super::order::Role;
@@ -14,13 +15,12 @@ use super::source::Source;
 use super::withheld::Withheld;
 use super::{Files, NO_ROOT, NOT_FOUND, WRONG_METHOD, without_query};
 use crate::codec::{self, Request};
+use crate::files::directory::DiskError;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
 use crate::message::local_reply::Form;
 use crate::net::client_address::ClientAddress;
 use crate::pipeline::context::RequestContext;
-use crate::route::files::directory::DiskError;
-use crate::route::files::path::{is_script_source, requested};
 use crate::router::spelling::merged;
 use crate::router::{Entry, RouteTable};
 use crate::worker::shared::Shared;

@@ -1,16 +1,16 @@
 //! Finds a file, in the best coding for a request, in a site or a directory.
 
 use http::header::{ACCEPT_ENCODING, RANGE};
+use roo_route::files::MediaType;
 
 use super::body::Body;
 use super::disk::{Disk, FileLookup, Kind};
 use super::response::Representation;
 use super::search::Search;
 use super::withheld::Withheld;
+use crate::files::Site;
+use crate::files::directory::DiskError;
 use crate::pipeline::policies::compress::encoding::Encoding;
-use crate::route::files::Site;
-use crate::route::files::directory::DiskError;
-use crate::route::files::media_type::MediaType;
 use crate::worker::shared::Shared;
 
 #[derive(Clone, Copy)]

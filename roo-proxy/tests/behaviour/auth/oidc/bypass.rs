@@ -59,7 +59,7 @@ async fn every_rule_of_a_host_removes_its_identity_headers() {
     };
     let mut table = roo_proxy::RouteTable::default();
     let public = json!({"to": to, "auth": "none"}).to_string();
-    table.set_document(&"shop.test:https/public".parse().unwrap(), public.parse().unwrap());
+    table.set_rule(&"shop.test:https/public".parse().unwrap(), public.parse().unwrap());
     for (key, rule) in [
         ("shop.test:https", site.rule(json!({"claims_to_headers": mapped}))),
         ("shop.test:8443:https", json!({"to": to, "auth": {"jwt": jwt}}).to_string()),
@@ -69,7 +69,7 @@ async fn every_rule_of_a_host_removes_its_identity_headers() {
             json!({"to": to, "headers": {"request": {"set": {"Remote-User": "{user}"}}}}).to_string(),
         ),
     ] {
-        table.set_document(&key.parse().unwrap(), rule.parse().unwrap());
+        table.set_rule(&key.parse().unwrap(), rule.parse().unwrap());
         assert_eq!(forwarded(&table).await, [false, false, true], "{rule}");
         table.remove_rule(&key.parse().unwrap());
         assert_eq!(forwarded(&table).await, [true; 3], "{rule}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::Algorithm;
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 use serde_json::{Value, json};
 
 use super::{Browser, HOST, HTML, Signer, Site, parameters, send};
@@ -41,7 +41,7 @@ async fn settings_without_an_allow_rule_or_with_a_bad_value_are_refused() {
         (site.rule(json!({"endpoints": {"token": "id:80"}})), "auth.oidc.endpoints.token"),
         (site.rule(json!({"refresh": "0s"})), "auth.oidc.refresh"),
     ] {
-        let error = document.parse::<RouteDocument>().unwrap_err().to_string();
+        let error = document.parse::<Route>().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -1,6 +1,7 @@
 //! Refusals name their cause and lead on, and `explain` knows Roo's own paths.
 
-use roo_proxy::{ExplainRequest, Scheme};
+use roo_proxy::ExplainRequest;
+use roo_route::Scheme;
 
 use super::*;
 

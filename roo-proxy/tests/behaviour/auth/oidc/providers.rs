@@ -1,6 +1,6 @@
 //! What differs between providers: scopes, parameters, client authentication, endpoints and logout.
 
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 
 use super::*;
 
@@ -67,10 +67,7 @@ async fn explicit_endpoints_replace_discovery_or_a_part_of_it() {
     let partial = json!({"endpoints": {"token": endpoints["token"]}});
     site.protect(partial.clone());
     site.login(json!({})).await;
-    assert_eq!(
-        site.rule(partial).parse::<RouteDocument>().unwrap().admin_field().unwrap().path(),
-        "auth.oidc.endpoints"
-    );
+    assert_eq!(site.rule(partial).parse::<Route>().unwrap().admin_field().unwrap().path(), "auth.oidc.endpoints");
 }
 
 #[tokio::test]

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
-use roo_proxy::{Config, Explanation, InstanceState, InstanceView, Scheme};
+use roo_proxy::{Config, Explanation, InstanceState, InstanceView};
+use roo_route::Scheme;
 use serde_json::{Value, json};
 
 use super::{ask, served_by, set_route};
@@ -220,7 +221,7 @@ fn the_path_of_a_check_cannot_name_another_host() {
     for path in ["http://other.test/", "//other.test/", "health", "/a b", "/a\r\nHost: other.test"] {
         let route = json!({"to": "http://a", "health": {"path": path}}).to_string();
         assert!(
-            route.parse::<roo_proxy::Route>().is_err_and(|error| error.to_string().contains("health.path")),
+            route.parse::<roo_route::Route>().is_err_and(|error| error.to_string().contains("health.path")),
             "{path}"
         );
     }

@@ -1,6 +1,7 @@
 //! The cache judges the request that the upstream gets.
 
-use roo_proxy::{Config, RouteDocument};
+use roo_proxy::Config;
+use roo_route::Route;
 
 use super::*;
 use crate::bench::eventually;
@@ -135,15 +136,8 @@ async fn a_shared_fetch_is_sent_without_the_ignored_parameters() {
 }
 
 #[test]
-fn ignored_parameters_and_exceptions_need_feature_level_7() {
-    let parse = |cache: Value| json!({"to": "http://shop", "cache": cache}).to_string().parse::<RouteDocument>();
-    for (cache, level) in [
-        (json!({"ignore_cookies": ["*"]}), 6),
-        (json!({"ignore_cookies": ["*", "!id"]}), 7),
-        (json!({"ignore_query": ["fbclid"]}), 7),
-    ] {
-        assert_eq!(parse(cache).unwrap().feature_level(), level);
-    }
+fn an_ignored_parameter_must_be_a_name() {
+    let parse = |cache: Value| json!({"to": "http://shop", "cache": cache}).to_string().parse::<Route>();
     let error = parse(json!({"ignore_query": ["a=1"]})).unwrap_err().to_string();
     assert!(error.contains("a=1") && error.contains("name of a query parameter"), "{error}");
 }

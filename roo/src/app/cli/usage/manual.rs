@@ -7,7 +7,7 @@ use std::{fs, io};
 use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
-use roo_proxy::fields;
+use roo_route::fields;
 
 use super::{EXIT_CODES, GROUPS, about, examples, walk};
 use crate::cli::client::CONNECTION;

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
-use roo_proxy::fields::{self, Field};
-use roo_proxy::parse::suggest::{self, Candidate};
+use roo_route::fields::{self, Field};
+use roo_route::parse::suggest::{self, Candidate};
 
 use super::walk;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use clap::{Parser, Subcommand};
 use http::Method;
-use roo_proxy::files::SiteName;
+use roo_route::files::SiteName;
 use serde_json::json;
 
 use crate::cli::client::{self, ClientArgs, escape};

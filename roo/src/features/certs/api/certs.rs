@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use roo_acme::{Facts, ImportError, Meant, Revocation};
 use roo_kv::{Op, OpResult, Txn};
-use roo_proxy::HostPattern;
+use roo_route::HostPattern;
 use serde::Deserialize;
 
 use super::{CertsApi, Shared};

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use roo_acme::{CertificateLinks, public_key_of};
-use roo_proxy::parse::PemBundle;
+use roo_route::parse::PemBundle;
 
 use super::notice::Notice;
 use crate::features::certs::import::read_pem;

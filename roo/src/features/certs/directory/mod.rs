@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use roo_acme::{Certificate, Inventory, Managed};
 use roo_kv::{ReadLevel, Store};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -10,7 +10,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use roo_discovery::registry::Snapshot;
 use roo_discovery::{Catalog, Instance, InstanceId, NodeName, RECORD_BYTES_MAX, ServiceName, Source};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde::Deserialize;
 
 use super::Shared;

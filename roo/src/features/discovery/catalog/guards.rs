@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use roo_docker::{Snapshot, State};
 use roo_kv::{Key, Revision, Store};
-use roo_proxy::{Route, RouteDocument};
+use roo_route::Route;
 use tokio::sync::watch;
 
 use crate::features::discovery::docker::SOURCE_PREFIX;
@@ -25,7 +25,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Guards {
     /// A rule that was stored after this revision is newer than the report.
     revision: u64,
-    rules: Vec<(Key, RouteDocument)>,
+    rules: Vec<(Key, Route)>,
 }
 
 impl Guards {
@@ -105,12 +105,12 @@ async fn poll(store: &Store, revision: u64) -> Option<Guards> {
     let parse = |(key, json): (String, String)| {
         // Only a newer release may understand it.
         let closed = |error| Route::closed(format!("this node cannot read the new labels: {error}")).into();
-        Some((key.parse().ok()?, RouteDocument::parse(json.as_bytes()).unwrap_or_else(closed)))
+        Some((key.parse().ok()?, Route::parse(json.as_bytes()).unwrap_or_else(closed)))
     };
     Some(Guards { revision, rules: list.into_iter().filter_map(parse).collect() })
 }
 
-fn is_of_service(rule: &RouteDocument) -> bool {
+fn is_of_service(rule: &Route) -> bool {
     rule.source.as_deref().is_some_and(|source| source.starts_with(SOURCE_PREFIX))
 }
 

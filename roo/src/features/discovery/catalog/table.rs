@@ -15,7 +15,8 @@ use std::sync::Arc;
 use roo_discovery::registry::Snapshot as Registered;
 use roo_discovery::{Address, Host, Instance, State};
 use roo_kv::{Key, LeaseId};
-use roo_proxy::{DestinationHost, Endpoint, LatencyLimits, OwnTasks, ServiceTable, Transport};
+use roo_proxy::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
+use roo_route::{DestinationHost, Transport};
 
 use super::{CatalogState, Records};
 use crate::features::discovery::docker::{self, Local, Near, PLAIN_SOURCE, SOURCE};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use roo_docker::{DefaultRule, EntryPoints, Problem, Service, Severity, TRAEFIK_CLIENT_ADDRESS, Transports};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::Value;
 
 use super::ports::Port;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use roo_docker::{Problem, Severity};
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 
 use super::ports::Port;
 use super::service::Declared;
@@ -34,11 +34,7 @@ pub(super) fn unlocked_api(name: &str, service: &Declared) -> Option<Problem> {
 }
 
 /// `ports` has the ports of each service by its full name in lower case.
-pub(super) fn bypassed_route(
-    service: &str,
-    route: &RouteDocument,
-    ports: &BTreeMap<String, Vec<Port>>,
-) -> Vec<Problem> {
+pub(super) fn bypassed_route(service: &str, route: &Route, ports: &BTreeMap<String, Vec<Port>>) -> Vec<Problem> {
     if !route.refuses_strangers() {
         return Vec::new();
     }

@@ -25,7 +25,7 @@ use roo_docker::{
     DefaultRule, Description, EntryPoints, LabelRoute, LabelSources, Problem, Service, SettingValue, Severity,
     Snapshot, Transports, look_at_images,
 };
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::json;
 
 use self::compose::Project;

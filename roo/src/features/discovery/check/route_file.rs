@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use roo_proxy::RouteTable;
-use roo_proxy::policy::MergeError;
+use roo_route::policy::MergeError;
 use serde_json::json;
 
 use super::{Args, files};

@@ -138,7 +138,7 @@ const TTL_MIN: Duration = Duration::from_secs(1);
 
 impl Add {
     async fn run(&self, client: &ClientArgs) -> Result<(), Failure> {
-        let ttl = self.ttl.as_deref().map(roo_proxy::parse::duration).transpose();
+        let ttl = self.ttl.as_deref().map(roo_route::parse::duration).transpose();
         let ttl = ttl.map_err(|fault| Failure::Usage(format!("--ttl: {fault}")))?;
         let Some(ttl) = ttl else { return self.register_first(client).await };
 

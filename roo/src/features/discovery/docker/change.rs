@@ -1,7 +1,7 @@
 //! The writes of both label writers to stored rules.
 
 use roo_kv::{Compare, Key, LeaseId, Op, Revision, SealError};
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 
 use crate::features::routes::value;
 use crate::store::as_seen;
@@ -9,7 +9,7 @@ use crate::store::vault::Vault;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Change {
-    Put { key: Key, route: Box<RouteDocument>, seen: Option<Revision> },
+    Put { key: Key, route: Box<Route>, seen: Option<Revision> },
     Delete { key: Key, seen: Revision, restricts_access: bool },
 }
 

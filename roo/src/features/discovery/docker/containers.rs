@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use roo_docker::{LabelRoute, Service, Snapshot, State};
 use roo_kv::{Entry, Error, Key, LeaseId, Revision, Status, Store, Txn, Watch};
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 use tokio::sync::watch;
 
 use super::change::Change;
@@ -37,7 +37,7 @@ struct Stored {
     revision: Revision,
     lease: Option<LeaseId>,
     /// `None` unless it comes from a container and is understood.
-    route: Option<RouteDocument>,
+    route: Option<Route>,
 }
 
 impl Stored {
@@ -432,7 +432,7 @@ fn plan(
     let stored_rules: StoredRules<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
     let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, lag);
+        level::withhold_unsupported(&mut desired_rules, lag);
     }
 
     let mut changes = Vec::new();
@@ -441,7 +441,7 @@ fn plan(
         let service = stored.service().unwrap_or_default();
         // Another node that leads requests there will say so itself.
         if !desired_rules.keeps(key, service) && !containers.run_on_other_nodes(service, rule) {
-            let restricts_access = stored.route.as_ref().is_none_or(RouteDocument::restricts_access);
+            let restricts_access = stored.route.as_ref().is_none_or(Route::restricts_access);
             changes.push(Change::Delete { key: key.clone(), seen: stored.revision, restricts_access });
         }
     }

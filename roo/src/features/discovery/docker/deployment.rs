@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roo_docker::{Exposed, Service, Severity, Snapshot, State, Update};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
@@ -177,7 +177,7 @@ pub(crate) const NETWORK_LABEL: &str = "roo.network";
 fn rules_of(service: &Service, source: &str, routes: &Routes, with_leading: bool) -> BTreeSet<String> {
     let name = Some(service.name.to_ascii_lowercase());
     let stored = routes.iter().filter(|(_, stored)| {
-        let mut destinations = stored.route().into_iter().flat_map(|route| &route.to);
+        let mut destinations = stored.route().into_iter().flat_map(|route| route.to.upstreams());
         stored.source().and_then(|it| it.strip_prefix(source)) == Some(service.name.as_str())
             || with_leading && destinations.any(|to| service_of(&to.destination) == name)
     });

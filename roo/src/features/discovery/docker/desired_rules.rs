@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use roo_docker::{Claim, Closed, LabelRoute, Service, Settled, Snapshot, settle};
 use roo_kv::Key;
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::{Route, RuleKey};
 
 use super::document::{self, LabelError, RuleBuilder};
 use super::{exposure, origin_tls, scale, shares, stopped, takeover};
@@ -14,7 +14,7 @@ use crate::model::readiness::Problem;
 use crate::store::keys;
 
 /// The stored rules of one writer.
-pub(crate) type StoredRules<'a> = BTreeMap<&'a Key, &'a RouteDocument>;
+pub(crate) type StoredRules<'a> = BTreeMap<&'a Key, &'a Route>;
 
 /// A label that wants a rule which somebody else has, or that is no valid route.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub(crate) struct DesiredRule<'a> {
     /// The label that asks for it.
     pub(super) label: &'a str,
     pub(crate) rule: RuleKey,
-    pub(crate) route: RouteDocument,
+    pub(crate) route: Route,
 }
 
 impl DesiredRule<'_> {
@@ -148,7 +148,7 @@ impl<'a> DesiredRules<'a> {
     }
 
     /// Records the granted and the standing rules, and the conflicts of refused claims.
-    fn record_claims(&mut self, settled: Settled<'a, (RuleKey, RouteDocument)>) {
+    fn record_claims(&mut self, settled: Settled<'a, (RuleKey, Route)>) {
         let Settled { granted, standing, refused } = settled;
         for (service, asked, (rule, route)) in granted {
             self.granted.insert(keys::rule(&rule), DesiredRule { service, label: &asked.label, rule, route });
@@ -188,7 +188,7 @@ impl<'a> DesiredRules<'a> {
         &mut self,
         source: &str,
         service: &'a Service,
-        claims: &mut Vec<Claim<'a, (RuleKey, RouteDocument)>>,
+        claims: &mut Vec<Claim<'a, (RuleKey, Route)>>,
         to_close: &mut Vec<RuleToClose<'a>>,
     ) {
         let name = service.name.as_str();
@@ -264,7 +264,7 @@ struct RuleToClose<'a> {
 }
 
 /// The service whose labels a route of this kind of `source` comes from.
-pub(super) fn service_of<'r>(source: &str, route: &'r RouteDocument) -> Option<&'r str> {
+pub(super) fn service_of<'r>(source: &str, route: &'r Route) -> Option<&'r str> {
     route.source.as_deref()?.strip_prefix(source)
 }
 

@@ -10,11 +10,15 @@ use super::*;
 const ALICE: &str = "roo.auth.basic=alice:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
 const BOB: &str = "roo.auth.basic=bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
 
-type Store = BTreeMap<Key, RouteDocument>;
+type Store = BTreeMap<Key, Route>;
 
 /// Brings `store` in line with these services, which all have the host `a.example`. Returns the reports.
 fn apply(store: &mut Store, services: &[(&str, &[&str])], lag: Option<&str>) -> Vec<String> {
-    apply_snapshot(store, &snapshot(services), lag.map(|reason| level::Lag { level: 1, reason: reason.to_owned() }))
+    apply_snapshot(
+        store,
+        &snapshot(services),
+        lag.map(|reason| level::Lag { level: roo_route::BASE_LEVEL, reason: reason.to_owned() }),
+    )
 }
 
 fn snapshot(services: &[(&str, &[&str])]) -> Snapshot {
@@ -32,7 +36,7 @@ fn apply_snapshot(store: &mut Store, snapshot: &Snapshot, lag: Option<level::Lag
     let stored_rules = before.iter().collect();
     let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, &lag);
+        level::withhold_unsupported(&mut desired_rules, &lag);
     }
     store.retain(|key, route| desired_rules.keeps(key, service_of(SOURCE_PREFIX, route).unwrap()));
     store.extend(desired_rules.granted.into_iter().map(|(key, desired)| (key, desired.route)));
@@ -46,10 +50,9 @@ fn apply_snapshot(store: &mut Store, snapshot: &Snapshot, lag: Option<level::Lag
 
 /// Each rule as `<below the origin> <service> <state>`.
 fn rules(store: &Store) -> Vec<String> {
-    let line = |(key, route): (&Key, &RouteDocument)| {
+    let line = |(key, route): (&Key, &Route)| {
         let state = match () {
             () if route.settings().closed.is_some() => "closed",
-            () if route.to_json().contains("closed.invalid") => "nowhere",
             () if route.restricts_access() => "protected",
             () => "open",
         };
@@ -134,20 +137,18 @@ fn a_share_is_never_more_open_than_another() {
 
 #[test]
 fn below_the_feature_level_rules_are_refused_and_nothing_is_opened() {
-    let admin =
-        ["roo.routes.x.host=a.example", "roo.routes.x.port=80", "roo.routes.x.path=/x", "roo.routes.x.policies=p"];
+    let new = "roo.accel-deny=x";
     for (services, expected) in [
-        (&[("web", &[ALICE][..])][..], "web nowhere"),
-        (&[("web", &admin)], "web nowhere"),
-        (&[("web", &["roo.weight=50"])], "web open"),
-        (&[("web", &[]), ("api", &["roo.path=/api", ALICE])], "web open"),
+        (&[("web", &[new][..])][..], &["web open"][..]),
+        (&[("web", &[new, ALICE])], &["web closed"]),
+        (&[("web", &[]), ("api", &["roo.path=/api", new, ALICE])], &["web open", "/api/ api closed"]),
     ] {
         let mut store = Store::new();
         assert!(apply(&mut store, &[("web", &[])], Some("node 7 lags")).is_empty());
         let told = apply(&mut store, services, Some("node 7 lags"));
         assert!(matches!(&told[..], [one] if one.ends_with("node 7 lags")), "{told:?}");
-        assert_eq!(rules(&store), [expected]);
-        assert!(store.values().all(|route| !route.needs_level_2()));
+        assert_eq!(rules(&store), expected);
+        assert!(store.values().all(|route| route.feature_level() == roo_route::BASE_LEVEL));
     }
 }
 
@@ -210,14 +211,14 @@ fn client_authentication_belongs_to_the_origin() {
 
 #[test]
 fn a_rule_with_an_invalid_label_keeps_the_settings_of_its_origin() {
-    let pem = |path| roo_proxy::fields::get(path).unwrap().examples()[0].as_str().unwrap().to_owned();
+    let pem = |path| roo_route::fields::get(path).unwrap().examples()[0].as_str().unwrap().to_owned();
     let ca = format!("roo.client-tls.ca={}", pem("client_tls.ca"));
     let crl = format!("roo.client-tls.crl={}", pem("client_tls.crl"));
     let valid = [&ca, &crl, "roo.certificate-issuer=internal", "roo.clean-paths=true"];
     let mut before = Store::new();
     apply(&mut before, &[("web", &valid)], None);
     let expected = before.values().next().unwrap().origin_settings();
-    assert!(expected.has(roo_proxy::fields::get("client_tls.crl").unwrap()));
+    assert!(expected.has(roo_route::fields::get("client_tls.crl").unwrap()));
     let invalid = [&valid[..], &["roo.balance=moon"]].concat();
     for (mut store, labels) in [(Store::new(), &invalid[..]), (before, &[&ca, "roo.client-tls.crl=moon"])] {
         apply(&mut store, &[("web", labels)], None);
@@ -227,7 +228,7 @@ fn a_rule_with_an_invalid_label_keeps_the_settings_of_its_origin() {
 }
 
 fn example_label(path: &str) -> String {
-    let field = roo_proxy::fields::get(path).unwrap();
+    let field = roo_route::fields::get(path).unwrap();
     format!("{}={}", field.label().unwrap(), field.examples()[0].as_str().unwrap())
 }
 
@@ -253,14 +254,6 @@ fn an_exited_container_leaves_its_requests_to_a_canary_and_keeps_the_settings_of
             assert_eq!(Vec::from_iter(routes), [(true, Some(0)), (false, Some(10))], "{own}");
         }
     }
-}
-
-#[test]
-fn no_rule_of_an_origin_is_served_while_its_revocation_list_is_too_new() {
-    let (ca, crl, mut store) = (example_label("client_tls.ca"), example_label("client_tls.crl"), Store::new());
-    let snapshot = snapshot(&[("web", &[&ca, &crl]), ("api", &["roo.path=/api"])]);
-    apply_snapshot(&mut store, &snapshot, Some(level::Lag { level: 5, reason: String::new() }));
-    assert_eq!(rules(&store), ["web closed", "/api/ api closed"]);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::cell::Cell;
 use bytes::Bytes;
 use roo_docker::{LabelRoute, Setting, Target};
 use roo_kv::Key;
-use roo_proxy::fields::PerOrigin;
-use roo_proxy::{OriginSettings, Route, RouteDocument, RuleKey};
+use roo_route::fields::PerOrigin;
+use roo_route::{OriginSettings, Route, RuleKey};
 use serde_json::{Value, json};
 
 use crate::features::routes::{self, Writer, certificate_keys};
@@ -57,7 +57,7 @@ impl<'a> RuleBuilder<'a> {
     ///
     /// # Errors
     /// The invalid labels, with the proxy's error messages.
-    pub(super) fn build(&self, asked: &LabelRoute) -> Result<(RuleKey, RouteDocument), Vec<LabelError>> {
+    pub(super) fn build(&self, asked: &LabelRoute) -> Result<(RuleKey, Route), Vec<LabelError>> {
         let rule: RuleKey = rule(asked).parse().map_err(|error| vec![LabelError::new(&asked.label, error)])?;
         if let Some(setting) = asked.settings.iter().find(|one| one.asks_for_certificates() && asked.scheme == "http") {
             return Err(vec![LabelError::new(
@@ -106,12 +106,7 @@ impl<'a> RuleBuilder<'a> {
 
     /// A rule that answers 503 in the place of one whose labels are invalid. It keeps the conditions that are `asked` for if they
     /// are valid, and the settings of its origin if it is the root rule: those of valid labels, or else the stored ones.
-    pub(super) fn closed(
-        &self,
-        rule: &RuleKey,
-        asked: Option<&LabelRoute>,
-        stored: Option<&RouteDocument>,
-    ) -> RouteDocument {
+    pub(super) fn closed(&self, rule: &RuleKey, asked: Option<&LabelRoute>, stored: Option<&Route>) -> Route {
         let reason = format!("the labels of {} are invalid or incomplete; `roo status` names them", self.service);
         let settings = |objects: &[&str]| {
             let all = asked.iter().flat_map(|asked| &asked.settings);
@@ -119,17 +114,16 @@ impl<'a> RuleBuilder<'a> {
             self.parse(&json!({ "closed": reason }), wanted).ok()
         };
 
-        let mut route =
-            settings(&["match", "priority", "weight"]).unwrap_or_else(|| Route::closed(reason.clone()).into());
+        let mut route = settings(&["match", "priority", "weight"]).unwrap_or_else(|| Route::closed(reason.clone()));
         route.source = Some(self.source.clone());
 
         if rule.is_root() {
             let has_tls = asked.is_some_and(|asked| asked.scheme == "https");
-            let mut kept = stored.map(RouteDocument::origin_settings).unwrap_or_default();
+            let mut kept = stored.map(Route::origin_settings).unwrap_or_default();
             for field in OriginSettings::all_fields() {
                 let applies = has_tls || field.per_origin() != Some(PerOrigin::Handshake);
                 // Labels without the CA may have misspelled it.
-                let keeps_protection = |labelled: &RouteDocument| !field.protects() || labelled.client_tls.ca.is_some();
+                let keeps_protection = |labelled: &Route| !field.protects() || labelled.client_tls.ca.is_some();
                 let labelled = settings(&[field.name()]).filter(keeps_protection).map(|own| own.origin_settings());
                 if let Some(own) = labelled.filter(|own| applies && own.has(field)) {
                     kept.copy_from(&own, field);
@@ -141,7 +135,7 @@ impl<'a> RuleBuilder<'a> {
     }
 
     /// Whether a stored route differs from what is `asked` for in its destinations at most.
-    pub(super) fn has_settings_of(&self, stored: &RouteDocument, asked: &LabelRoute) -> bool {
+    pub(super) fn has_settings_of(&self, stored: &Route, asked: &LabelRoute) -> bool {
         self.parse(&any_destination(asked), &asked.settings).is_ok_and(|mut wanted| {
             (wanted.to, wanted.source) = (stored.to.clone(), stored.source.clone());
             wanted == *stored
@@ -149,11 +143,7 @@ impl<'a> RuleBuilder<'a> {
     }
 
     /// The route of the document `base` with these settings.
-    fn parse<'s>(
-        &self,
-        base: &Value,
-        settings: impl IntoIterator<Item = &'s Setting>,
-    ) -> Result<RouteDocument, String> {
+    fn parse<'s>(&self, base: &Value, settings: impl IntoIterator<Item = &'s Setting>) -> Result<Route, String> {
         if self.is_exhausted() {
             return Err(format!(
                 "the rules of the service need more than {} MiB together, so this one is closed: use fewer hosts or regular \
@@ -166,7 +156,7 @@ impl<'a> RuleBuilder<'a> {
             setting.write_to(&mut document)?;
         }
         let text = document.to_string();
-        let (route, regex_bytes) = RouteDocument::parse_measured(text.as_bytes());
+        let (route, regex_bytes) = Route::parse_measured(text.as_bytes());
         self.spent.set(self.spent.get() + regex_bytes + text.len());
         let route = route.map_err(|error| error.to_string())?;
         certificate_keys(&route).map(|_| route)
@@ -186,7 +176,7 @@ pub(super) fn key(asked: &LabelRoute) -> Option<Key> {
 /// A stored route without the private key in its CA field; `None` if it holds no key.
 pub(super) fn without_private_key(stored: &[u8]) -> Option<Bytes> {
     let has_key = String::from_utf8_lossy(stored).contains("PRIVATE KEY");
-    has_key.then(|| RouteDocument::parse(stored).ok()).flatten().map(|route| route.to_json().into())
+    has_key.then(|| Route::parse(stored).ok()).flatten().map(|route| route.to_json().into())
 }
 
 fn destination(target: &Target) -> Value {
@@ -202,7 +192,7 @@ mod tests {
     use super::*;
     use roo_docker::{Description, read_labels};
 
-    fn built(labels: &[(&str, &str)]) -> Result<(RuleKey, RouteDocument), Vec<LabelError>> {
+    fn built(labels: &[(&str, &str)]) -> Result<(RuleKey, Route), Vec<LabelError>> {
         let labels = labels.iter().map(|(label, value)| ((*label).to_owned(), (*value).to_owned())).collect();
         let service = Description { name: "shop_web".to_owned(), service_labels: labels, ..Description::default() };
         let (services, problems) = read_labels(vec![service]);
@@ -219,7 +209,7 @@ mod tests {
             (("roo.respond.status", "410"), r#""respond":{"status":410}"#),
         ] {
             let (_, route) = built(&[("roo.host", "shop.example"), label]).expect("a route");
-            assert!(route.to.is_empty() && route.to_json().contains(expected), "{}", route.to_json());
+            assert!(route.to.upstreams().is_empty() && route.to_json().contains(expected), "{}", route.to_json());
         }
     }
 
@@ -260,7 +250,7 @@ mod tests {
                  "idle_timeout":"90s","request_id":"keep","send_proxy":"v2","protocol":"h2",
                  "tls":{"server_name":"inner.example","client_certificate":"shop","insecure":true},
                  "client_tls":{"min_version":"1.3","ca":CA,"optional":true},"certificate_key":"p256+rsa2048","source":"docker:shop_web"}"#;
-        let wanted = RouteDocument::parse(wanted.replace("CA", &json!(ca).to_string()).as_bytes());
+        let wanted = Route::parse(wanted.replace("CA", &json!(ca).to_string()).as_bytes());
         assert_eq!(Ok(built.1), wanted);
         assert_eq!(built.0.to_string(), "shop.example:8443:https");
     }
@@ -333,7 +323,7 @@ mod tests {
         let stored = json!({ "to": ["http://web:80"], "source": "docker:web", "client_tls": { "ca": ca } }).to_string();
         let cleaned = without_private_key(stored.as_bytes()).expect("it holds a key");
         assert_eq!(without_private_key(&cleaned), None);
-        assert_eq!(RouteDocument::parse_new(&cleaned), RouteDocument::parse(stored.as_bytes()));
+        assert_eq!(Route::parse_new(&cleaned), Route::parse(stored.as_bytes()));
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roo_docker::LabelRoute;
 use roo_kv::Key;
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::{Route, RuleKey};
 
 use super::desired_rules::{Conflict, DesiredRule};
 use crate::features::routes::bypass;
@@ -51,7 +52,7 @@ pub(super) fn of_conflict(refused: &LabelRoute, winner: &DesiredRule<'_>) -> Opt
     }
 }
 
-fn table<'r>(rules: impl Iterator<Item = (&'r RuleKey, RouteDocument)>) -> RouteTable {
+fn table<'r>(rules: impl Iterator<Item = (&'r RuleKey, Route)>) -> RouteTable {
     let mut table = RouteTable::default();
     table.change_rules(rules.map(|(rule, route)| (rule.clone(), Some(route))));
     table
@@ -62,7 +63,7 @@ fn closed_by_conflict(table: &RouteTable, rule: &RuleKey) -> Option<roo_proxy::R
     Some(roo_proxy::RuleFinding::new(rule, format!("is closed, because it {conflict}"), conflict.opt_out()).into())
 }
 
-fn is_public(route: &RouteDocument) -> bool {
+fn is_public(route: &Route) -> bool {
     !route.refuses_strangers() && route.settings().auth.is_some()
 }
 
@@ -100,13 +101,11 @@ fn taken_by_public_rules(rules: &[&DesiredRule<'_>]) -> Vec<Conflict> {
 fn taken_from_wildcard(rules: &[&DesiredRule<'_>], wildcard: &[&DesiredRule<'_>]) -> Vec<Conflict> {
     let is_whole = |desired: &&&DesiredRule<'_>| desired.rule.is_root() && desired.rule.transport.is_none();
     let protected: Vec<_> = wildcard.iter().filter(is_whole).filter(|desired| desired.route.is_protected()).collect();
-    let is_open =
-        |route: &RouteDocument| !route.refuses_strangers() && !is_public(route) && route.urls().next().is_some();
+    let is_open = |route: &Route| !route.refuses_strangers() && !is_public(route) && route.urls().next().is_some();
     let warning = |desired: &&DesiredRule<'_>| {
         let place = |desired: &DesiredRule<'_>| (desired.rule.origin.scheme, desired.rule.origin.port);
-        let is_stricter = |other: &RouteDocument| {
-            other.refuses_strangers() || !desired.route.access().is_as_strict_as(&other.access())
-        };
+        let is_stricter =
+            |other: &Route| other.refuses_strangers() || !desired.route.access().is_as_strict_as(&other.access());
         let mut others = protected.iter().filter(|other| other.service != desired.service);
         let other = others.find(|other| place(other) == place(desired) && is_stricter(&other.route))?;
         Some(desired.conflict(format!(

@@ -12,7 +12,7 @@ use std::time::Duration;
 use roo_discovery::{Address, Host, Instance, InstanceId, Metadata, NodeName, ServiceName, Source, State, Weight};
 use roo_docker::{Service, Snapshot, Task, TaskState};
 use roo_kv::{Batch, Entry, Event, Key, LeaseId, NodeId, Revision};
-use roo_proxy::{Destination, DestinationHost};
+use roo_route::{Destination, DestinationHost};
 
 use super::daemon::Addresses;
 use super::{origins, version};

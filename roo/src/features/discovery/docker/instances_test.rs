@@ -1,9 +1,9 @@
 #![allow(clippy::unwrap_used)]
 use roo_docker::State as WatchState;
+use roo_route::{Origin, Route};
 
 use super::*;
 use crate::features::routes::Stored;
-use roo_proxy::{Origin, RouteDocument};
 
 const LEASE: LeaseId = LeaseId(7);
 
@@ -115,11 +115,7 @@ fn the_port_stays_while_labels_do_not_say_it() {
 fn the_tasks_of_services_that_routes_lead_to_are_wanted() {
     let stored = |to: &str| {
         let origin: Origin = "a.example:https".parse().unwrap();
-        Stored {
-            revision: Revision(1),
-            served: None,
-            parsed: Ok((origin, RouteDocument::parse(to.as_bytes()).unwrap())),
-        }
+        Stored { revision: Revision(1), served: None, parsed: Ok((origin, Route::parse(to.as_bytes()).unwrap())) }
     };
     let routes = [
         ("a", "http://shop_web:80"),

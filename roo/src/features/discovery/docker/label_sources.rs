@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use roo_docker::{Consent, LabelFeed, LabelSources, OtherProxy, Snapshot};
 use roo_kv::{Entry, Error, Op, ReadLevel, Revision, Store, Txn};
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;

@@ -63,7 +63,7 @@ impl Local {
         let mut desired_rules =
             DesiredRules::of(PLAIN_SOURCE_PREFIX, current(self.containers.as_ref())?, &stored_rules);
         if let Some(lag) = level::lag(store) {
-            level::withhold_unsupported(&mut desired_rules, PLAIN_SOURCE_PREFIX, &stored_rules, &lag);
+            level::withhold_unsupported(&mut desired_rules, &lag);
         }
         let remote = || stored.iter().filter(|it| it.source.as_str() == PLAIN_SOURCE && !self.has_written(it));
         desired_rules.granted.retain(|key, desired| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use roo_kv::Key;
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::{Route, RuleKey};
 
 use super::desired_rules::{Conflict, DesiredRule};
 use crate::store::keys;
@@ -12,7 +12,7 @@ use crate::store::keys;
 /// is closed. `standing` gives the stored rules that stay. Returns warnings.
 pub(super) fn remove_misplaced<'h>(
     granted: &mut BTreeMap<Key, DesiredRule<'_>>,
-    standing: impl Fn(&Key) -> Option<&'h RouteDocument>,
+    standing: impl Fn(&Key) -> Option<&'h Route>,
     conflicts: &mut Vec<Conflict>,
 ) -> Vec<Conflict> {
     let below = granted
@@ -23,7 +23,7 @@ pub(super) fn remove_misplaced<'h>(
         let root = keys::rule(&RuleKey::from(desired.rule.origin.clone()));
         let root = granted.get(&root).map(|root| &root.route).or_else(|| standing(&root));
         let asked = desired.route.origin_settings();
-        let of_root = root.map(RouteDocument::origin_settings).unwrap_or_default();
+        let of_root = root.map(Route::origin_settings).unwrap_or_default();
 
         for one in desired.route.misplaced(&desired.rule).iter().filter(|one| !asked.agrees_with(&of_root, one.field)) {
             let message = |effect: &str| {
@@ -35,7 +35,7 @@ pub(super) fn remove_misplaced<'h>(
             if one.field.protects() {
                 conflicts.push(desired.conflict(message("the rule is closed")));
                 let reason = format!("the origin lacks the client authentication that {} asks for", desired.service);
-                desired.route.settings_mut().closed = Some(reason);
+                desired.route.settings_mut().closed = Some(reason.into());
             } else {
                 let label = one.field.label().unwrap_or(one.field.path());
                 warnings.push(desired.conflict(message(&format!("{label} is ignored"))));

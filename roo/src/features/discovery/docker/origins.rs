@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn sites_that_are_called_alike_are_kept_apart() {
         let endpoint = |instance: &Instance| {
-            let host = roo_proxy::DestinationHost::Name(instance.id.as_str().into());
+            let host = roo_route::DestinationHost::Name(instance.id.as_str().into());
             (instance.id.as_str() != "far").then_some(Endpoint { host, port: 80, weight: 1, stopping: false })
         };
         let instances = [

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use roo_docker::PemReader;
-use roo_proxy::parse::PemBundle;
 use roo_proxy::trust::{self, Roots};
+use roo_route::parse::PemBundle;
 use rustls::pki_types::CertificateDer;
 
 use crate::input::text;

@@ -7,6 +7,7 @@ use std::path::Path;
 use roo_docker::{Description, Severity, Snapshot, read_labels, translate};
 
 use super::super::SOURCE_PREFIX;
+use super::super::desired_rules::StoredRules;
 use super::*;
 
 /// The first level that has a file in `tests/fixtures/labels`.
@@ -46,7 +47,7 @@ fn the_labels_of_each_earlier_release_need_no_higher_level() {
         let stored = StoredRules::new();
         let mut desired = DesiredRules::of(SOURCE_PREFIX, &snapshot, &stored);
         let lag = Lag { level, reason: format!("it needs a level above {level}") };
-        withhold_unsupported(&mut desired, SOURCE_PREFIX, &stored, &lag);
+        withhold_unsupported(&mut desired, &lag);
         assert!(desired.conflicts.is_empty(), "{:#?}", desired.conflicts);
 
         for (key, rule) in &desired.granted {

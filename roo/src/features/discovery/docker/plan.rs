@@ -1,7 +1,7 @@
 //! The difference between what the labels say and what the store says. Pure.
 
 use roo_docker::Snapshot;
-use roo_proxy::{RouteDocument, ShellWord};
+use roo_route::{Route, ShellWord};
 use tokio::sync::watch;
 
 use super::change::Change;
@@ -36,7 +36,7 @@ pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag
     let stored_rules: StoredRules<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
     let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, lag);
+        level::withhold_unsupported(&mut desired_rules, lag);
     }
     let mut changes = Vec::new();
     for (key, route) in &stored_rules {
@@ -80,23 +80,24 @@ pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag
     Plan { changes, conflicts }
 }
 
-fn is_of_container(route: &RouteDocument) -> bool {
+fn is_of_container(route: &Route) -> bool {
     route.source.as_deref().is_some_and(|source| source.starts_with(containers::SOURCE_PREFIX))
 }
 
 /// The service whose labels a route comes from.
-pub(super) fn service_of(route: &RouteDocument) -> Option<&str> {
+pub(super) fn service_of(route: &Route) -> Option<&str> {
     desired_rules::service_of(SOURCE_PREFIX, route)
 }
 
 #[cfg(test)]
 mod tests {
+    use roo_docker::{LabelRoute, Service, Setting, SettingValue, State, Target, Task, TaskState};
+    use roo_kv::Revision;
+    use roo_route::Origin;
+
     use super::*;
     use crate::features::routes::Stored;
     use crate::store::keys;
-    use roo_docker::{LabelRoute, Service, Setting, SettingValue, State, Target, Task, TaskState};
-    use roo_kv::Revision;
-    use roo_proxy::Origin;
 
     fn plan(snapshot: &Snapshot, current: &Routes) -> Plan {
         super::plan(snapshot, current, &Stopped::default(), None)
@@ -127,7 +128,7 @@ mod tests {
             .iter()
             .map(|(origin, value)| {
                 let origin: Origin = origin.parse().expect("an origin");
-                let route = RouteDocument::parse(value.as_bytes()).expect("a route");
+                let route = Route::parse(value.as_bytes()).expect("a route");
                 (keys::route(&origin), Stored { revision: Revision(7), served: None, parsed: Ok((origin, route)) })
             })
             .collect()

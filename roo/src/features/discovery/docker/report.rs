@@ -6,7 +6,7 @@ use bytes::Bytes;
 use roo_discovery::Instance;
 use roo_docker::{Diagnosis, Outage, OutageCause, Snapshot, State};
 use roo_kv::{ReadLevel, Scan, Store};
-use roo_proxy::{Origin, ShellWord};
+use roo_route::{Origin, ShellWord};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -87,7 +87,7 @@ impl Report {
         }
         let mut by_service: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (key, route) in state.routes.iter().filter_map(|(key, stored)| Some((key, stored.route()?))) {
-            for service in route.to.iter().filter_map(|to| instances::service_of(&to.destination)) {
+            for service in route.to.upstreams().iter().filter_map(|to| instances::service_of(&to.destination)) {
                 by_service.entry(service).or_default().push((key, service_of(PLAIN_SOURCE_PREFIX, route)));
             }
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roo_docker::{Claim, OutageCause, Service, Snapshot};
 use roo_kv::{Key, Revision};
-use roo_proxy::RouteDocument;
+use roo_route::Route;
 
 use super::desired_rules::{DesiredRule, service_of};
 use crate::features::routes::stopped::StoppedList;
@@ -61,7 +61,7 @@ pub(super) fn yield_requests(granted: &mut BTreeMap<Key, DesiredRule<'_>>, exite
 pub(super) fn list<'a>(
     source: &str,
     snapshot: &Snapshot,
-    stored: impl Iterator<Item = (&'a Key, Revision, &'a RouteDocument)>,
+    stored: impl Iterator<Item = (&'a Key, Revision, &'a Route)>,
 ) -> StoppedList {
     let (stopped, exited) = (names(snapshot, |service| service.is_stopped() && !service.awaited), exited(snapshot));
     let rules = stored.filter(|(.., route)| service_of(source, route).is_some_and(|name| stopped.contains(name)));

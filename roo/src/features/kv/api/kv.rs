@@ -204,7 +204,7 @@ async fn conditionally(
     let mut success = if query.prev { vec![get.clone(), op] } else { vec![op] };
     let asked = success.len();
     let routes_before = route_write::table_before(api, &success);
-    route_write::attribute(api, rights, "api", &mut success);
+    route_write::attribute(rights, "api", &mut success);
     let txn = Txn { compare: condition.compare(key), success, failure: vec![get] };
     let mut outcome = api.write(txn).await?;
     outcome.results.truncate(asked);

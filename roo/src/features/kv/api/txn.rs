@@ -84,7 +84,7 @@ pub(crate) async fn run(
     steps.iter().for_each(|steps| steps.begin(&txn));
     let before =
         route_write::table_before(&api, &txn.success).or_else(|| route_write::table_before(&api, &txn.failure));
-    let outcome = api.write(attributed(&api, &rights, txn.clone())).await?;
+    let outcome = api.write(attributed(&rights, txn.clone())).await?;
     steps.iter().for_each(|steps| steps.end(outcome.succeeded));
     if let Some(refusal) = if outcome.succeeded { on_success } else { on_failure } {
         return Err(refusal);
@@ -122,10 +122,10 @@ async fn empty_unconfirmed_branches(
 }
 
 /// `txn` with its author for the route history, if it has room for that.
-fn attributed(api: &RoutesApi, rights: &Rights, mut txn: Txn) -> Txn {
+fn attributed(rights: &Rights, mut txn: Txn) -> Txn {
     if txn.success.len().max(txn.failure.len()) < roo_kv::TXN_OPS_MAX {
-        route_write::attribute(api, rights, "txn", &mut txn.success);
-        route_write::attribute(api, rights, "txn", &mut txn.failure);
+        route_write::attribute(rights, "txn", &mut txn.success);
+        route_write::attribute(rights, "txn", &mut txn.failure);
     }
     txn
 }

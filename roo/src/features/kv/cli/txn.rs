@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::Method;
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde::Deserialize;
 
 use super::kv;

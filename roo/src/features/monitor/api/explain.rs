@@ -5,11 +5,9 @@ use std::net::IpAddr;
 
 use axum::extract::{Query, State};
 use axum::http::{HeaderName, Method, Uri};
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{
-    ExplainRequest, Explanation, Forwarding, HostName, HostPattern, Origin, PolicyEffect, PolicyReply,
-    RequestExplanation, RuleKey, Scheme,
-};
+use roo_proxy::{ExplainRequest, Explanation, Forwarding, PolicyEffect, PolicyReply, RequestExplanation};
+use roo_route::policy::PolicyName;
+use roo_route::{HostName, HostPattern, Origin, RuleKey, Scheme};
 use serde::Deserialize;
 use serde_json::Value;
 use url::Url;
@@ -99,7 +97,7 @@ pub(crate) async fn explain(
 async fn stream_rule(api: &MonitorApi, url: &str) -> Result<Option<RuleKey>, ApiError> {
     Ok(match url.parse::<RuleKey>() {
         Ok(rule) if rule.transport.is_some() => Some(rule),
-        Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(url, &error)),
+        Err(error @ roo_route::RuleKeyError::Stream { .. }) => return Err(bad_url(url, &error)),
         _ => match RequestTarget::parse(url)? {
             RequestTarget { scheme: Scheme::Https, host, url, .. } => {
                 super::explain_stream::tcp_origin(&api.control, &host, url.port()).await
@@ -179,7 +177,7 @@ async fn rules_and_policies(
 
     body.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
     body.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
-    let files = route_write::files_warning(&api.control, &rule, state.table.document(&rule)).await;
+    let files = route_write::files_warning(&api.control, &rule, state.table.rule(&rule)).await;
     body.warnings =
         Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str())).await).collect());
 }
@@ -260,7 +258,7 @@ async fn forward(
         Scheme::Https => Some(api.certificates.explain(default.as_ref().unwrap_or(&asked.host), &api.vault).await),
     });
 
-    let roo_proxy::Ejection { failures, backoff, backoff_max, percent_max } = forwarding.ejection;
+    let roo_route::Ejection { failures, backoff, backoff_max, percent_max } = forwarding.ejection;
     body.settings = Some(ForwardingSettings {
         balance: name_of(forwarding.balance),
         connect_timeout: Some(text(forwarding.connect_timeout)),

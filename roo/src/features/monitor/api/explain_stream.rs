@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use roo_proxy::{Control, HostName, HostPattern, RuleKey};
+use roo_proxy::Control;
+use roo_route::{HostName, HostPattern, RuleKey};
 
 use super::MonitorApi;
 use super::explain::{begin, matched_route};

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use roo_kv::Key;
-use roo_proxy::{HostPattern, RuleKey};
+use roo_route::{HostPattern, RuleKey};
 use serde::Deserialize;
 
 use super::{MonitorApi, Shared};

@@ -16,7 +16,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roo_kv::{Peers, Status};
-use roo_proxy::{HostName, RuleFinding, Scheme};
+use roo_proxy::RuleFinding;
+use roo_route::{HostName, Scheme};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

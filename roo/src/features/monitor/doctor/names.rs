@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, Empty, Limited};
 use roo_kv::{LeaseId, PutOptions, Store};
-use roo_proxy::HostPattern;
+use roo_route::HostPattern;
 use tokio::time::{sleep, timeout};
 
 use super::Results;

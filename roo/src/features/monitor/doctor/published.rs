@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{KinError, Publication};
-use roo_proxy::{LogThrottle, ShellWord};
+use roo_proxy::LogThrottle;
+use roo_route::ShellWord;
 
 use crate::features::monitor::Monitor;
 use crate::features::monitor::finding::{Finding, Severity};

@@ -1,8 +1,8 @@
 //! One function for each cause of a route's state. None depends on another.
 
 use jiff::Timestamp;
-use roo_proxy::ShellWord;
 use roo_proxy::evidence::{Millis, RequestFailure};
+use roo_route::ShellWord;
 
 use super::decide::{Facts, Verdict};
 use super::standby::Standby;

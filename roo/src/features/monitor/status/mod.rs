@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use roo_docker::{Outage, OutageCause};
 use roo_kv::Key;
-use roo_proxy::{HostPattern, RouteDocument, RuleKey, Scheme};
+use roo_route::{HostPattern, Route, RuleKey, Scheme};
 
 use self::cluster::ClusterFacts;
 use self::decide::{Closed, Facts, ServiceOutage, decide};
@@ -236,11 +236,11 @@ impl Statuses {
         Some(Closed { effect, problem: Problem { cause, fix }, service })
     }
 
-    fn add_route_facts(&self, facts: &mut Facts, rule: &RuleKey, route: &RouteDocument) {
+    fn add_route_facts(&self, facts: &mut Facts, rule: &RuleKey, route: &Route) {
         facts.pause = self.state.pauses.of(rule).map(|(target, pause)| (target.to_string(), pause.since.to_string()));
         facts.port = self.port_problem(rule);
         facts.has_zero_share = self.state.table.has_zero_share(rule);
-        if !route.standby().is_empty() {
+        if !route.standby.is_empty() {
             facts.standby = Some(self.standbys.get(facts.rule.as_str()).cloned().unwrap_or_default());
         }
 
@@ -254,12 +254,12 @@ impl Statuses {
         if route.files().is_some() || route.is_fastcgi() {
             seen.unavailable = seen.unavailable.take().or(seen.files_root.take());
         }
-        seen.is_contacted |= route.to.is_empty();
+        seen.is_contacted |= route.to.upstreams().is_empty();
     }
 
     /// Does nothing unless all destinations are Docker services.
-    fn add_service_facts(&self, facts: &mut Facts, route: &RouteDocument) {
-        let services: Option<Vec<String>> = route.to.iter().map(|to| service_of(&to.destination)).collect();
+    fn add_service_facts(&self, facts: &mut Facts, route: &Route) {
+        let services: Option<Vec<String>> = route.to.upstreams().iter().map(|to| service_of(&to.destination)).collect();
         let Some(services) = services.filter(|services| !services.is_empty()) else { return };
         facts.is_sleeping = services.iter().all(|service| self.scale_state(service) == Some("sleeping"));
         facts.is_waking = services.iter().any(|service| self.scale_state(service) == Some("waking"));

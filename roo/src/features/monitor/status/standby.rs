@@ -56,7 +56,7 @@ fn own_answer(monitor: &Monitor, selection: &Selection) -> Answer {
 pub(super) async fn ask(store: &Store, state: &State, selection: &Selection) -> HashMap<Arc<str>, Standby> {
     let mut worst = HashMap::<Arc<str>, Standby>::new();
     let mut routes = state.routes.iter().filter_map(|(_, stored)| stored.route());
-    if routes.all(|route| route.standby().is_empty()) {
+    if routes.all(|route| route.standby.is_empty()) {
         return worst;
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::Store;
-use roo_proxy::HostName;
+use roo_route::HostName;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use roo_kv::{Key, Op, Revision, Txn};
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde::Deserialize;
 
 use super::{RoutesApi, Shared, route_write};
@@ -53,7 +53,7 @@ pub(crate) async fn apply(
 ) -> Result<Response, ApiError> {
     let body = api.transit.receive(body, "a set of routes as JSON", BODY_BYTES_MAX).await?;
     rights.check_write_any()?;
-    let writer = route_write::writer(&api.store, &rights);
+    let writer = route_write::writer(&rights);
     let caller = Arc::new(ApiCaller { writer, rights, steps: steps.map(|Extension(steps)| steps) });
     let parser = caller.clone();
     let request = spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
@@ -96,7 +96,7 @@ async fn file_warnings(api: &RoutesApi, rights: &Rights, applied: &Applied) -> V
     let rules: Vec<RuleKey> = written.filter_map(|change| change.name.parse().ok()).collect();
     let (Some(first), Some(revision)) = (rules.first(), applied.revision) else { return Vec::new() };
     let state = api.routes.state_after(&keys::rule(first), Revision(revision)).await;
-    let warnings = rules.iter().map(|rule| route_write::files_warning(&api.control, rule, state.table.document(rule)));
+    let warnings = rules.iter().map(|rule| route_write::files_warning(&api.control, rule, state.table.rule(rule)));
     let warnings = futures_util::future::join_all(warnings).await.into_iter().flatten();
     let warnings = warnings.chain(rules.iter().flat_map(|rule| web_root::hidden_by_downloads(&state, rule)));
     let walked = if rights.admin { rules.clone() } else { Vec::new() };

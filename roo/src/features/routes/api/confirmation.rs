@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, ReadLevel};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{InheritanceEffect, RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{InheritanceEffect, RouteTable};
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Route, RuleKey};
 use serde_json::Value;
 
 use super::RoutesApi;
@@ -24,7 +25,7 @@ use crate::store::keys;
 const LOSSES_MAX: usize = 50;
 
 /// The new version of each written route; `None` for a removal.
-pub(super) type Changes = BTreeMap<RuleKey, Option<RouteDocument>>;
+pub(super) type Changes = BTreeMap<RuleKey, Option<Route>>;
 
 /// The error for `ops` without a confirmation; `None` if they need none. Their routes must be prepared.
 pub(crate) async fn refusal(api: &RoutesApi, rights: &Rights, ops: &[Op]) -> Result<Option<ApiError>, ApiError> {
@@ -144,9 +145,7 @@ fn rules_under<'a>(state: &'a State, prefix: &str) -> impl Iterator<Item = RuleK
 pub(super) fn route_losses(before: &State, changes: &Changes) -> Vec<EntryLoss> {
     let hosts: BTreeSet<String> = changes.keys().map(|rule| format!("{}:", rule.origin.host)).collect();
     let mut rules: Vec<RuleKey> = hosts.iter().flat_map(|host| rules_under(before, host)).collect();
-    rules.retain(|rule| {
-        changes.contains_key(rule) || before.table.document(rule).is_some_and(RouteDocument::restricts_access)
-    });
+    rules.retain(|rule| changes.contains_key(rule) || before.table.rule(rule).is_some_and(Route::restricts_access));
     if rules.is_empty() {
         return Vec::new();
     }
@@ -180,9 +179,9 @@ pub(super) fn route_losses(before: &State, changes: &Changes) -> Vec<EntryLoss> 
 /// Whether a rule that was closed in place of an inherited protection is now open to all.
 fn opts_out_while_closed(before: &RouteTable, after: &RouteTable, rule: &RuleKey) -> bool {
     let effect = before.inheritance(rule).map(|inheritance| &inheritance.effect);
-    let is_open = |route: &RouteDocument| route.settings().closed.is_none() && !route.refuses_strangers();
+    let is_open = |route: &Route| route.settings().closed.is_none() && !route.refuses_strangers();
     matches!(effect, Some(InheritanceEffect::Closed | InheritanceEffect::Conflict(_)))
-        && after.document(rule).is_some_and(is_open)
+        && after.rule(rule).is_some_and(is_open)
 }
 
 /// A rule as each table serves it; `None` if it is closed in either.
@@ -190,8 +189,8 @@ fn served_versions<'a>(
     before: &'a RouteTable,
     after: &'a RouteTable,
     rule: &RuleKey,
-) -> Option<(&'a RouteDocument, &'a RouteDocument)> {
-    let served = |table: &'a RouteTable| table.document(rule).filter(|route| route.settings().closed.is_none());
+) -> Option<(&'a Route, &'a Route)> {
+    let served = |table: &'a RouteTable| table.rule(rule).filter(|route| route.settings().closed.is_none());
     served(before).zip(served(after))
 }
 

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use roo_kv::{Entry, Key, Op, ReadLevel, Txn};
-use roo_proxy::policy::Exception;
-use roo_proxy::{HostPattern, RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::policy::Exception;
+use roo_route::{HostPattern, Route, RuleKey};
 use serde::Deserialize;
 
 use super::policies::NewUsers;
@@ -155,7 +156,7 @@ fn stored_document(api: &RoutesApi, rule: &RuleKey, entry: &Entry) -> serde_json
     value::stored_document(&api.vault, &keys::rule(rule), &entry.value)
 }
 
-fn name_host_policies(route: &mut RouteDocument, table: &RouteTable, from: &RuleKey, to: &RuleKey) {
+fn name_host_policies(route: &mut Route, table: &RouteTable, from: &RuleKey, to: &RuleKey) {
     let covering = table.host_policies(to);
     for name in table.host_policies(from) {
         if !covering.contains(&name) && !route.settings().policies.contains(name) {
@@ -167,7 +168,7 @@ fn name_host_policies(route: &mut RouteDocument, table: &RouteTable, from: &Rule
 /// A path route cannot take its host's client certificates along, for example.
 fn check_protections(before: &RouteTable, after: &RouteTable, copy: &RuleCopy) -> Result<(), ApiError> {
     let RuleCopy { from, to, .. } = copy;
-    let (Some(old), Some(new)) = (before.document(from), after.document(to)) else {
+    let (Some(old), Some(new)) = (before.rule(from), after.rule(to)) else {
         return Err(conflict(format!("this node does not serve {from} yet")).hint("try again"));
     };
 
@@ -210,7 +211,7 @@ fn lost_exceptions(before: &RouteTable, after: &RouteTable, copies: &[RuleCopy])
 }
 
 fn rename_loss(before: &routes::State, from: &RuleKey) -> Option<String> {
-    let is_protected = before.table.document(from).is_some_and(RouteDocument::is_protected);
+    let is_protected = before.table.rule(from).is_some_and(Route::is_protected);
     (is_protected && may_have_wider_route(before, from))
         .then(|| format!("if a wider route takes the requests for {from}, they lose this route's protection"))
 }
@@ -253,7 +254,7 @@ async fn write(api: &RoutesApi, rights: &Rights, copies: &[RuleCopy], is_rename:
         txn.success.push(Op::Put { key, value, lease: original.lease.filter(|_| is_rename) });
         txn.success.extend(is_rename.then_some(Op::Delete { key: old_key }));
     }
-    route_write::attribute(api, rights, "api", &mut txn.success);
+    route_write::attribute(rights, "api", &mut txn.success);
 
     let outcome = api.write(txn).await?;
     if !outcome.succeeded {

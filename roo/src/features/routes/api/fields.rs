@@ -1,7 +1,7 @@
 //! `/roo/v1/fields`: the table of route and policy fields, for forms.
 
 use axum::Json;
-use roo_proxy::fields::{self, Field, Kind};
+use roo_route::fields::{self, Field, Kind};
 
 use crate::api::Rights;
 use crate::features::routes::model::RouteField;
@@ -59,6 +59,5 @@ fn kind_name(kind: Kind) -> &'static str {
         Kind::Destinations => "destinations",
         Kind::Object => "object",
         Kind::Switch => "switch",
-        _ => "json",
     }
 }

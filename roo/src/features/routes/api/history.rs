@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Op, ReadLevel, Revision};
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -112,7 +112,7 @@ pub(crate) async fn rollback(
             Op::Put { key: key.clone(), value, lease: current.as_ref().and_then(|entry| entry.lease) }
         }
     }];
-    route_write::attribute(&api, &rights, "rollback", &mut success);
+    route_write::attribute(&rights, "rollback", &mut success);
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
     let condition = Condition::default().and_previous(query.prev_revision.or(Some(seen.0)));
     if !query.confirm

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use roo_kv::{Key, Op, ReadLevel, Scan, Txn};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::json;
 
 use super::Shared;

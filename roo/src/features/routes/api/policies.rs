@@ -6,8 +6,9 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Key, OpResult, Revision, TxnOutcome};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Route, RuleKey};
 use serde::Deserialize;
 
 use super::{RoutesApi, Shared, confirmation, route_write};
@@ -158,7 +159,7 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
     let stored =
         || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
-    let writer = route_write::writer(&api.store, rights);
+    let writer = route_write::writer(rights);
     let state = api.routes.state();
     let refused = |refusal| route_write::refused(rights, "bad-policy", refusal);
     let policy = prepare::prepare_policy(writer, text.as_bytes(), Some(&stored)).map_err(refused)?;
@@ -192,7 +193,7 @@ pub(crate) struct NewUsers(BTreeMap<PolicyName, BTreeSet<Key>>);
 
 impl NewUsers {
     /// Refuses a route that would take one of its policies past the size limit, or have too many derived rules.
-    pub(super) fn add(&mut self, state: &routes::State, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
+    pub(super) fn add(&mut self, state: &routes::State, rule: &RuleKey, route: &Route) -> Result<(), ApiError> {
         let table = &state.table;
         check_derived_rules(rule, (table, state.named_by(rule)), (table, &route.settings().policies))?;
         for name in route.settings().policies.iter().chain(state.table.host_policies(rule)) {

@@ -6,14 +6,15 @@ use std::collections::HashMap;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, ReadLevel, Revision};
-use roo_proxy::{Control, RouteDocument, RouteTable, RuleKey, ShellWord, fields};
+use roo_proxy::{Control, RouteTable};
+use roo_route::{Route, RuleKey, ShellWord, fields};
 
 use super::RoutesApi;
 use super::policies::NewUsers;
 use crate::api::{ApiError, Rights};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::prepare::Refusal;
-use crate::features::routes::{self, Invalid, Prepared, Writer, level, secrets, value, web_root};
+use crate::features::routes::{self, Invalid, Prepared, Writer, secrets, value, web_root};
 use crate::input::text;
 use crate::model::ErrorDetails;
 use crate::store::keys;
@@ -50,30 +51,30 @@ pub(super) async fn validate(
         return Err(ApiError::new(StatusCode::CONFLICT, "reserved-host", reason).hint("use another host name"));
     }
     let decoded = text::decode(&value).ok().filter(|text| text.as_bytes() != value.trim_ascii_end());
-    if let Some(text) = decoded.filter(|_| RouteDocument::parse_new(&value).is_err()).map(Cow::into_owned) {
+    if let Some(text) = decoded.filter(|_| Route::parse_new(&value).is_err()).map(Cow::into_owned) {
         value = text.into();
     }
     let stored = replaced(api, &key, &value).await?;
     let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
     let mut regex_bytes = 0;
-    let writer = writer(&api.store, rights);
+    let writer = writer(rights);
     let route = routes::prepare::parse(writer, &value, Some(&stored), &mut regex_bytes)?;
     let allowed = writer.check_login(&state.table, rule).and(writer.check_directory(&state.table, route.directory()));
     let prepared = allowed.and_then(|()| routes::prepare(writer, rule, route));
     let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
-    api.require_level(prepared.level)?;
+    api.require_level(prepared.route.feature_level())?;
     new_users.add(&state, rule, &prepared.route)?;
     check_inheritance(state.table, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
 }
 
 /// Refuses a route that takes requests from differently protected routes, since it would be closed.
-fn check_inheritance(mut table: RouteTable, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
+fn check_inheritance(mut table: RouteTable, rule: &RuleKey, route: &Route) -> Result<(), ApiError> {
     if !table.is_protected(&rule.origin.host) {
         return Ok(());
     }
 
-    table.set_document(rule, route.clone());
+    table.set_rule(rule, route.clone());
     let Some(conflict) = table.inheritance_conflict(rule) else { return Ok(()) };
     Err(ApiError::bad_request("bad-route", format!("the route {rule} {conflict}")).hint(conflict.opt_out()))
 }
@@ -84,8 +85,8 @@ pub(super) async fn replaced(api: &RoutesApi, key: &Key, text: &[u8]) -> Result<
     Ok(api.store.get(key, level).await?.map(|entry| entry.value).unwrap_or_default())
 }
 
-pub(super) fn writer(store: &roo_kv::Store, rights: &Rights) -> Writer {
-    if rights.admin { Writer::Admin } else { Writer::Scoped { cluster_level: store.feature_level() } }
+pub(super) fn writer(rights: &Rights) -> Writer {
+    if rights.admin { Writer::Admin } else { Writer::Scoped }
 }
 
 pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> ApiError {
@@ -101,8 +102,8 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
 }
 
 /// Appends the operation that tells the history who is writing, if `ops` change a route. Its result comes last.
-pub(crate) fn attribute(api: &RoutesApi, rights: &Rights, via: &str, ops: &mut Vec<Op>) {
-    if ops.iter().any(changes_route) && level::check(&api.store).is_ok() {
+pub(crate) fn attribute(rights: &Rights, via: &str, ops: &mut Vec<Op>) {
+    if ops.iter().any(changes_route) {
         ops.push(author(rights, via).to_op());
     }
 }
@@ -143,7 +144,7 @@ pub(crate) async fn warnings(
     for key in written {
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
-        warnings.extend(files_warning(&api.control, &rule, state.table.document(&rule)).await);
+        warnings.extend(files_warning(&api.control, &rule, state.table.rule(&rule)).await);
         warnings.extend(web_root::hidden_by_downloads(&state, &rule));
 
         let host = &rule.origin.host;
@@ -181,7 +182,7 @@ pub(crate) fn invalid_document(code: &'static str, Invalid { field, message, hin
 }
 
 /// A warning for a route whose site is not published, or whose directory this node cannot serve.
-pub(crate) async fn files_warning(control: &Control, rule: &RuleKey, route: Option<&RouteDocument>) -> Option<String> {
+pub(crate) async fn files_warning(control: &Control, rule: &RuleKey, route: Option<&Route>) -> Option<String> {
     let route = route?;
     let Some(files) = route.files().filter(|files| !control.has_files(files)) else {
         let (cause, fix) = control.directory_fault(route).await?;

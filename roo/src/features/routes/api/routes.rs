@@ -3,8 +3,8 @@
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderName;
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{RouteDocument, RuleKey, Scheme};
+use roo_route::policy::PolicyName;
+use roo_route::{Route, RuleKey, Scheme};
 use serde::Deserialize;
 
 use super::{Shared, confirmation, history, route_write};
@@ -31,7 +31,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
     let state = api.routes.state();
     let stored = state.routes.get(&key).ok_or_else(|| ApiError::not_found(format!("there is no route {rule}")))?;
     // The dashboard's built-in route is not the stored one, and has a secret in a header.
-    let served = state.table.document(&rule).filter(|_| state.reserved(&rule).is_none());
+    let served = state.table.rule(&rule).filter(|_| state.reserved(&rule).is_none());
     let effective = || served.map(|route| secrets::redacted(value::document(route)));
     let policies = state.policies_of(&rule).into_iter().map(keys::policy);
     let inherited = state.table.inheritance(&rule).into_iter().flat_map(|inheritance| {
@@ -94,7 +94,7 @@ pub(crate) async fn validate(
 
     let before = state.table.clone();
     let is_closed = route.settings().closed.is_some();
-    state.table.set_document(&rule, route);
+    state.table.set_rule(&rule, route);
     let effects = host_policies::effects(&before, &state.table, std::iter::once(rule.clone())).into_iter();
     let conflicts = effects.filter(|(_, effect)| !is_closed && matches!(effect, Effect::Closed(_)));
     let closes: Vec<_> = conflicts.map(|(_, effect)| effect.to_string()).collect();
@@ -115,7 +115,7 @@ fn served_losses(
     state: &crate::features::routes::State,
     rights: &Rights,
     rule: &RuleKey,
-    route: &RouteDocument,
+    route: &Route,
 ) -> Vec<String> {
     let changes = confirmation::Changes::from([(rule.clone(), Some(route.clone()))]);
     let phrase = |loss| match loss {

@@ -132,12 +132,7 @@ async fn a_refused_entry_changes_nothing() {
             (json!({ "ban": { "on": "404" } }), "administrator"),
         ] {
             let request = ApplyRequest { yes: true, ..request(&file(fields, in_policy)) };
-            let error = node
-                .applier
-                .apply(request, Arc::new(Writer::Scoped { cluster_level: 4 }))
-                .await
-                .unwrap_err()
-                .to_string();
+            let error = node.applier.apply(request, Arc::new(Writer::Scoped)).await.unwrap_err().to_string();
             assert!(error.contains(message), "{error}");
         }
         assert_eq!(node.applier.store.revision(), before);

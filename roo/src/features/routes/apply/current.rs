@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roo_kv::{Entry, Key, ReadLevel, Store};
-use roo_proxy::RouteDocument;
-use roo_proxy::policy::{NamedPolicy, PolicyName};
+use roo_route::Route;
+use roo_route::policy::{NamedPolicy, PolicyName};
 use serde_json::Value;
 
 use super::SOURCE_PREFIX;
@@ -57,7 +57,7 @@ impl Current {
         Ok(Self { vault, routes, policies, policy_sets, stopped: Stopped::read(store).await })
     }
 
-    pub(super) fn route(&self, key: &Key) -> Option<RouteDocument> {
+    pub(super) fn route(&self, key: &Key) -> Option<Route> {
         value::decode(&self.vault, key, &self.routes.get(key)?.value).ok()
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roo_kv::Key;
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RuleKey, Scheme};
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{RuleKey, Scheme};
 use serde_json::{Value, json};
 
 use super::Error;

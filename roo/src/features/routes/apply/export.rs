@@ -1,7 +1,7 @@
 //! The stored routes and policies, as an apply takes them.
 
 use roo_kv::Key;
-use roo_proxy::{RuleKey, Scheme};
+use roo_route::{RuleKey, Scheme};
 use serde_json::Value;
 
 use super::current::{Current, Owner};

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use roo_proxy::RuleKey;
-use roo_proxy::policy::PolicyName;
+use roo_route::RuleKey;
+use roo_route::policy::PolicyName;
 
 use crate::features::routes::host_policies::Effect;
 use crate::features::routes::protections::Loss;

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{Key, LevelError, Op, ReadLevel, Revision, SealError, Store};
-use roo_proxy::policy::PolicyName;
+use roo_route::policy::PolicyName;
 
 use self::current::Current;
 use self::plan::Plan;

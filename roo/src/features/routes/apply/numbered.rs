@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde_json::Value;
 
 use super::loss::EntryLoss;

@@ -6,7 +6,6 @@ use roo_kv::{Op, Revision, Txn};
 use super::model::EntryKind;
 use super::plan::{Step, put};
 use super::{Applier, Caller, Error};
-use crate::features::routes::level;
 use crate::store::{as_seen, keys, write_check};
 
 impl Applier {
@@ -28,7 +27,7 @@ impl Applier {
         compare.extend(steps.iter().map(|step| as_seen(&step.key, step.seen)));
         let mut success: Vec<Op> = steps.iter().flat_map(|step| step.ops.iter().cloned()).collect();
         let has = |kind| steps.iter().any(|step| step.change.kind == kind);
-        if has(EntryKind::Route) && level::check(&self.store).is_ok() {
+        if has(EntryKind::Route) {
             success.push(caller.author().to_op());
         }
         success.push(put(keys::last_apply(), Bytes::new()));

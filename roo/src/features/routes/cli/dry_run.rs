@@ -1,7 +1,7 @@
 //! Asks the node what a write would do to the routes that policies with `hosts` cover.
 
 use http::Method;
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde::Deserialize;
 
 use crate::cli::client::{self, ClientArgs, escape};

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Subcommand;
 use http::{Method, StatusCode};
-use roo_proxy::ShellWord;
-use roo_proxy::fields;
+use roo_route::{ShellWord, fields};
 use serde_json::Value;
 
 use super::dry_run;

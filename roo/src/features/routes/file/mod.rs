@@ -8,7 +8,7 @@ pub(crate) mod variables;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use roo_proxy::fields;
+use roo_route::fields;
 use serde_json::{Map, Value};
 
 use self::variables::Variables;

@@ -1,18 +1,18 @@
 //! The JSON Schema of a route file, for editors. It is derived from the field table.
 
-use roo_proxy::fields;
+use roo_route::fields;
 use serde_json::{Value, json};
 
 pub(crate) fn schema() -> Value {
     let mut definitions = Value::Object(fields::schemas());
-    if let Some(route) = definitions["RouteDocument"].as_object_mut() {
+    if let Some(route) = definitions["Route"].as_object_mut() {
         route.remove("description");
     }
     adapt(&mut definitions);
     let section = |description: &str, entry: Value| json!({ "description": description, "type": ["object", "null"], "additionalProperties": entry });
     let route = json!({ "anyOf": [
-        { "$ref": "#/definitions/RouteDocument" },
-        { "$ref": "#/definitions/RouteDocument/properties/to" },
+        { "$ref": "#/definitions/Route" },
+        { "$ref": "#/definitions/Route/properties/to" },
     ] });
     json!({
         "$schema": "http://json-schema.org/draft-07/schema#",

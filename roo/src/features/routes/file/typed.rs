@@ -1,6 +1,6 @@
 //! Gives single values the type of their field. In YAML, variables and arguments, `1.3` and `on` have none of their own.
 
-use roo_proxy::fields::{self, Field, Kind};
+use roo_route::fields::{self, Field, Kind};
 use serde_json::Value;
 
 /// Converts what is in `value`. What does not fit its field stays, for the parser to refuse.

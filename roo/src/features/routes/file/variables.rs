@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use roo_proxy::parse::{PemBundle, revocation_lists_pem};
+use roo_route::parse::{PemBundle, revocation_lists_pem};
 use serde_json::Value;
 
 use crate::input::quote;

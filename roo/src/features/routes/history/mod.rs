@@ -151,9 +151,7 @@ pub(crate) async fn catch_up(store: &Store, route: Option<&Key>) {
         }
         Some(())
     };
-    if super::level::check(store).is_ok() {
-        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, wait).await;
-    }
+    let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, wait).await;
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::{Author, History, now};
 use crate::context::Context;
-use crate::features::routes::{apply, level, value};
+use crate::features::routes::{apply, value};
 use crate::process::essential;
 use crate::store::vault::{ReadError, Vault};
 use crate::store::{as_seen, keys, put_or_delete, singleton};
@@ -81,9 +81,7 @@ impl Recorder {
         }
         loop {
             let record = async {
-                if level::check(&self.store).is_err() {
-                    self.undated = self.store.revision();
-                } else if let Err(error) = self.lead().await {
+                if let Err(error) = self.lead().await {
                     tracing::debug!(%error, "cannot record the route history; retrying");
                 }
             };

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
-use roo_proxy::files::is_served;
+use roo_route::files::is_served;
 use tar::EntryType;
 
 use super::selection::{

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use roo_proxy::files::is_served;
+use roo_route::files::is_served;
 
 use super::selection::{
     BACKUP, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal, warn_of_special_file,

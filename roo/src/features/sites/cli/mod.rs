@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Subcommand;
 use http::Method;
 use indicatif::HumanBytes;
-use roo_proxy::files::SiteName;
+use roo_route::files::SiteName;
 
 use crate::cli::client::{self, ClientArgs};
 use crate::cli::output;

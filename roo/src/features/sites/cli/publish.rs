@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
-use roo_proxy::files::{SiteName, precompress};
+use roo_proxy::files::precompress;
+use roo_route::files::SiteName;
 
 use super::selection::Content;
 use super::{SITES, archive, directory, size};

@@ -1,13 +1,14 @@
 //! What follows from verified claims: the user, the allow rule, the headers, and what a session keeps.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use http::HeaderName;
+use roo_route::policy::{Allow, OidcSettings, email_domain};
 use serde_json::{Map, Value};
 
 use crate::message::header_edits::HeaderEdits;
 use crate::pipeline::policies::auth::jwt::{claim, claim_header};
-use crate::route::policy::{Allow, OidcSettings, email_domain};
 use crate::router::identity::OIDC_HEADERS;
 use crate::worker::sessions::OidcUser;
 
@@ -126,8 +127,8 @@ fn needed(settings: &OidcSettings) -> impl Iterator<Item = &str> {
     named_values(settings).map(|(name, _)| name).chain(ADDRESS.into_iter().filter(move |_| uses_address))
 }
 
-pub(super) fn is_used(rules: &[OidcSettings], name: &str) -> bool {
-    rules.iter().flat_map(needed).chain(mapped(rules)).any(|used| used == name)
+pub(super) fn is_used(rules: &[Arc<OidcSettings>], name: &str) -> bool {
+    rules.iter().flat_map(|rule| needed(rule)).chain(mapped(rules)).any(|used| used == name)
 }
 
 /// Sets each identity header, or removes the client's copy of it.
@@ -153,13 +154,13 @@ pub(super) fn headers(settings: &OidcSettings, claims: &Value) -> HeaderEdits {
 }
 
 /// Whether the rules use a claim that is missing.
-pub(super) fn lacks_any(rules: &[OidcSettings], claims: &Value) -> bool {
+pub(super) fn lacks_any(rules: &[Arc<OidcSettings>], claims: &Value) -> bool {
     lacks_for_allow(rules, claims) || mapped(rules).chain(ADDRESS).any(|name| claim(claims, name).is_none())
 }
 
 /// Whether an allow rule depends on a claim that is missing.
-pub(super) fn lacks_for_allow(rules: &[OidcSettings], claims: &Value) -> bool {
-    rules.iter().flat_map(needed).any(|name| claim(claims, name).is_none())
+pub(super) fn lacks_for_allow(rules: &[Arc<OidcSettings>], claims: &Value) -> bool {
+    rules.iter().flat_map(|rule| needed(rule)).any(|name| claim(claims, name).is_none())
 }
 
 /// Adds the missing claims from UserInfo. The address is unverified if either source says so.
@@ -175,8 +176,8 @@ pub(super) fn complete(claims: &mut Value, userinfo: &Value) {
 }
 
 /// The members of a UserInfo response that hold a claim which a session keeps.
-pub(super) fn used_members(rules: &[OidcSettings], userinfo: &Value) -> BTreeSet<String> {
-    let used = rules.iter().flat_map(needed).chain(mapped(rules)).chain(NAMES);
+pub(super) fn used_members(rules: &[Arc<OidcSettings>], userinfo: &Value) -> BTreeSet<String> {
+    let used = rules.iter().flat_map(|rule| needed(rule)).chain(mapped(rules)).chain(NAMES);
     let present = used.filter(|name| claim(userinfo, name).is_some());
     let members =
         present.filter_map(|name| if userinfo.get(name).is_some() { Some(name) } else { name.split('.').next() });
@@ -184,7 +185,7 @@ pub(super) fn used_members(rules: &[OidcSettings], userinfo: &Value) -> BTreeSet
 }
 
 /// Only the claims and groups that the rules use, so that they fit into a cookie.
-pub(super) fn used_by(rules: &[OidcSettings], claims: &Value) -> Value {
+pub(super) fn used_by(rules: &[Arc<OidcSettings>], claims: &Value) -> Value {
     let mut kept = Map::new();
     for rule in rules {
         for (name, value) in named_values(rule).filter(|(name, _)| claim(claims, name).is_some()) {
@@ -202,6 +203,6 @@ pub(super) fn used_by(rules: &[OidcSettings], claims: &Value) -> Value {
     kept.into()
 }
 
-fn mapped(rules: &[OidcSettings]) -> impl Iterator<Item = &str> {
-    rules.iter().flat_map(|rule| &rule.claims_to_headers).map(|(name, _)| name.as_str())
+fn mapped(rules: &[Arc<OidcSettings>]) -> impl Iterator<Item = &str> {
+    rules.iter().flat_map(|rule| rule.claims_to_headers.iter()).map(|(name, _)| name.as_str())
 }

@@ -6,7 +6,6 @@ use http::StatusCode;
 
 use super::{parameter, query};
 use crate::codec::Request;
-use crate::fields::keys;
 use crate::pipeline::explain::Explainer;
 use crate::router::Entry;
 use crate::router::rules::Rules;
@@ -42,7 +41,7 @@ impl Endpoint {
     }
 
     pub(super) fn explain(explainer: &mut Explainer<'_>, what: &str, status: StatusCode) {
-        explainer.effect(keys::OIDC.path(), format!("Roo answers this path itself: {what}"));
+        explainer.effect("auth.oidc", format!("Roo answers this path itself: {what}"));
         explainer.end(Ok(status));
     }
 }
@@ -56,7 +55,7 @@ pub(crate) fn endpoint_rule(rules: &Rules, request: &Request<'_>) -> Option<Arc<
     }
     let query = query(request);
     let (state, client) = (parameter(query, "state"), parameter(query, "client_id"));
-    let client_of = |entry: &Entry| entry.route.get(keys::OIDC_CLIENT_ID);
+    let client_of = |entry: &Entry| entry.route.settings().oidc().map(|oidc| oidc.client_id.clone());
     let all = || rules.iter().map(|rule| &rule.entry).filter(|entry| client_of(entry).is_some());
     let is_named = |entry: &&Arc<Entry>| match &state {
         Some(state) => state.starts_with(&rule_id(entry)),

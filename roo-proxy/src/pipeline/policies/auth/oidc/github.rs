@@ -1,14 +1,15 @@
 //! GitHub has OAuth 2 without ID tokens, so the claims come from its REST API.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use http::header::{LINK, RETRY_AFTER};
+use roo_route::policy::OidcSettings;
 use serde_json::{Value, json};
 
 use super::claims::{allows_address, is_used};
 use super::provider::{Endpoints, Fault};
 use super::service::{Service, TIMEOUT, json_body};
-use crate::route::policy::OidcSettings;
 use crate::worker::Worker;
 
 const PAGE_ITEMS: usize = 100;
@@ -37,7 +38,7 @@ pub(super) fn authorization_server(issuer: &str) -> String {
 pub(super) async fn claims(
     worker: &Rc<Worker>,
     endpoints: &Endpoints,
-    (settings, rules): (&OidcSettings, &[OidcSettings]),
+    (settings, rules): (&OidcSettings, &[Arc<OidcSettings>]),
     token: &str,
 ) -> Result<Value, Fault> {
     let service = endpoints.userinfo.as_ref().ok_or_else(|| unavailable("its URL is too long"))?;
@@ -49,7 +50,7 @@ pub(super) async fn claims(
     emails.retain(|email| email["verified"] == true);
     // A company address is often not the primary one.
     let admitting = |email: &Value| {
-        let all = rules.iter().flat_map(OidcSettings::allow_rules);
+        let all = rules.iter().flat_map(|rule| rule.allow_rules());
         all.filter(|(allow, _)| allows_address(allow, email["email"].as_str())).count()
     };
     let email = emails.iter().max_by_key(|email| (admitting(email), email["primary"] == true));

@@ -10,13 +10,14 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use roo_route::policy::OidcSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::provider::{Endpoints, Fault};
 use super::{claims, github};
-use crate::route::policy::OidcSettings;
 use crate::worker::Worker;
 
 /// They describe the login and not the user, so a refresh need not repeat them.
@@ -38,7 +39,7 @@ pub(super) struct Grant<'a> {
     pub(super) endpoints: &'a Endpoints,
     pub(super) settings: &'a OidcSettings,
     /// All rules that share the session.
-    pub(super) rules: &'a [OidcSettings],
+    pub(super) rules: &'a [Arc<OidcSettings>],
 }
 
 impl Grant<'_> {

@@ -1,21 +1,22 @@
 //! Logout and back-channel logout. They run before the rule's other policies, which must not keep a session alive.
 
+use std::sync::Arc;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
+use roo_route::policy::OidcSettings;
 
 use super::provider::{Fault, Provider};
 use super::service::{encoded, with_query};
 use super::session::SessionCookie;
 use super::{Endpoint, LOGOUT, claims, header, page, parameter, sessions, settings_of_origin, url};
-use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::auth::{UNAVAILABLE, unavailable};
 use crate::pipeline::policies::{Decision, Policy};
-use crate::route::policy::OidcSettings;
 use crate::router::Entry;
 use crate::router::index::UNKNOWN_PATH;
 use crate::worker::sessions::{Revocation, SessionKey, now};
@@ -30,12 +31,12 @@ const TOKEN_AGE_MAX: Duration = Duration::from_mins(10);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings: OidcSettings = entry.route.get(keys::OIDC)?;
+    let settings = entry.route.settings().oidc()?.clone();
     Some(Box::new(Logout { provider: Provider::new(entry, &settings), settings }))
 }
 
 struct Logout {
-    settings: OidcSettings,
+    settings: Arc<OidcSettings>,
     provider: Provider,
 }
 

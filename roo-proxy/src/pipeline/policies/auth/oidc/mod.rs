@@ -27,6 +27,9 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 pub(crate) use self::endpoint::endpoint_rule;
+use roo_route::HostName;
+use roo_route::policy::OidcSettings;
+
 use self::endpoint::{CALLBACK, Endpoint, LOGIN, LOGOUT, PREFIX, rule_id};
 use self::provider::Provider;
 use self::renewal::Renewal;
@@ -34,7 +37,6 @@ use self::session::SessionCookie;
 use super::cache::Cache;
 use super::{credentials, unauthorized, unavailable};
 use crate::codec::{Kind, Request};
-use crate::fields::keys;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::SharedEdits;
 use crate::message::local_reply::Form;
@@ -42,8 +44,6 @@ use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::ban::NeedsLogin;
 use crate::pipeline::policies::{Decision, Policy};
-use crate::route::host::HostName;
-use crate::route::policy::OidcSettings;
 use crate::router::Entry;
 use crate::worker::login::Login;
 use crate::worker::sessions::{Sessions, now, random_bytes};
@@ -56,7 +56,7 @@ const INVALID_TOKEN: Refusal =
     Refusal { status: StatusCode::UNAUTHORIZED, reason: "auth-failed", message: "the token is not valid" };
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings: Arc<OidcSettings> = Arc::new(entry.route.get(keys::OIDC)?);
+    let settings = entry.route.settings().oidc()?.clone();
     let (provider, cookie) = (Arc::new(Provider::new(entry, &settings)), SessionCookie::new(&settings));
     Some(Box::new(Oidc { settings, provider, cookie, hasher: foldhash::fast::RandomState::default() }))
 }
@@ -88,7 +88,7 @@ impl Policy for Oidc {
         let (issuer, origin) = (&self.settings.issuer, https_origin(explainer.url.host, explainer.url.port));
         let effect = format!("needs a login at {issuer}; the redirect URI to register is {origin}{CALLBACK}");
         match Endpoint::of(explainer.request) {
-            None => explainer.effect(keys::OIDC.path(), effect),
+            None => explainer.effect("auth.oidc", effect),
             Some(Endpoint::Login) => Endpoint::explain(explainer, "it starts a login", StatusCode::FOUND),
             Some(Endpoint::Callback) => Endpoint::explain(explainer, "it finishes a login", StatusCode::FOUND),
             Some(_) => {}
@@ -164,7 +164,7 @@ impl Oidc {
     }
 
     /// The settings of the rules that share this rule's session, with its own.
-    fn sharing_rules(&self, context: &RequestContext<'_>) -> Vec<OidcSettings> {
+    fn sharing_rules(&self, context: &RequestContext<'_>) -> Vec<Arc<OidcSettings>> {
         settings_of_origin(context).into_iter().filter(|rule| rule.shares_session_with(&self.settings)).collect()
     }
 
@@ -246,7 +246,7 @@ fn sessions<'a>(context: &RequestContext<'a>) -> &'a Sessions {
 }
 
 /// The settings of all rules of the request's origin that have `auth.oidc`.
-fn settings_of_origin(context: &RequestContext<'_>) -> Vec<OidcSettings> {
+fn settings_of_origin(context: &RequestContext<'_>) -> Vec<Arc<OidcSettings>> {
     let (routes, target) = (context.client.worker.shared.routes.load(), context.target);
     let peer = &context.client.peer;
     let is_catch_all = context.entry.key.as_ref().is_some_and(|key| key.origin.host.is_any());
@@ -255,7 +255,7 @@ fn settings_of_origin(context: &RequestContext<'_>) -> Vec<OidcSettings> {
     let rules = find(peer.client_scheme(&context.request.fields)).or_else(|| find(peer.scheme));
     let others = rules.into_iter().flat_map(|rules| rules.iter()).map(|rule| &*rule.entry);
     let others = others.filter(|entry| entry.id != context.entry.id);
-    others.chain([context.entry]).filter_map(|entry| entry.route.get(keys::OIDC)).collect()
+    others.chain([context.entry]).filter_map(|entry| entry.route.settings().oidc().cloned()).collect()
 }
 
 /// Whether a browser loads a page, so that it can follow a redirect to the provider.

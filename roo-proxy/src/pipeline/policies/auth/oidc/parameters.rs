@@ -1,9 +1,11 @@
 //! The scopes and the optional parameters of an authorization request.
 
+use std::sync::Arc;
+
+use roo_route::policy::OidcSettings;
+
 use super::claims::is_used;
 use super::provider::Endpoints;
-use crate::fields::keys;
-use crate::route::policy::OidcSettings;
 
 /// It has `select_account` but not `login`, and its discovery document lists neither.
 const GOOGLE: &str = "https://accounts.google.com";
@@ -12,7 +14,7 @@ const GOOGLE: &str = "https://accounts.google.com";
 const KEYCLOAK: &str = "/protocol/openid-connect/auth";
 
 /// The scopes of all rules that share the session.
-pub(super) fn scopes(rules: &[OidcSettings], endpoints: &Endpoints) -> String {
+pub(super) fn scopes(rules: &[Arc<OidcSettings>], endpoints: &Endpoints) -> String {
     let lists: Vec<_> = rules.iter().flat_map(|rule| scopes_of(rule, endpoints)).collect();
     let mut scopes = Vec::new();
     for scope in lists.iter().flat_map(|list| list.split_whitespace()) {
@@ -24,14 +26,14 @@ pub(super) fn scopes(rules: &[OidcSettings], endpoints: &Endpoints) -> String {
 }
 
 /// Roo adds optional scopes only to the default ones, since a provider may offer a scope and refuse it to this client.
-fn scopes_of(rule: &OidcSettings, endpoints: &Endpoints) -> Vec<String> {
+fn scopes_of(rule: &Arc<OidcSettings>, endpoints: &Endpoints) -> Vec<String> {
     let uses_groups = rule.allow_rules().any(|(_, groups_claim)| is_used(std::slice::from_ref(rule), groups_claim));
     let mut scopes = vec![if rule.is_github() { "user:email" } else { "openid" }.to_owned()];
     scopes.extend_from_slice(&rule.scopes);
     if rule.is_github() {
         scopes.extend(uses_groups.then(|| "read:org".to_owned()));
     } else if rule.scopes.is_empty() {
-        scopes.extend(keys::OIDC_SCOPES.default_value());
+        scopes.extend(roo_route::policy::default_scopes());
         let is_keycloak = endpoints.authorization.split('?').next().is_some_and(|url| url.ends_with(KEYCLOAK));
         for (scope, is_needed) in [("groups", uses_groups), ("offline_access", rule.refresh.is_some() && !is_keycloak)]
         {

@@ -8,6 +8,8 @@ use arc_swap::ArcSwapOption;
 use http::StatusCode;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Header, Validation};
+use roo_route::Route;
+use roo_route::policy::{OidcSettings, web_url};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -16,8 +18,6 @@ use super::github;
 use super::service::{Service, TIMEOUT, json_body};
 use super::token::TokenEndpoint;
 use crate::pipeline::policies::auth::jwks::{Jwks, KeySet};
-use crate::route::Route;
-use crate::route::policy::{OidcSettings, web_url};
 use crate::router::Entry;
 use crate::worker::Worker;
 
@@ -67,7 +67,7 @@ impl Provider {
         let (allow_addresses, tls) = (entry.route.allow_addresses.clone(), entry.route.tls.clone());
         let url = format!("{}/.well-known/openid-configuration", settings.issuer.trim_end_matches('/'));
         let mut configured = if settings.is_github() { github::document(&settings.issuer) } else { json!({}) };
-        for (name, url) in &settings.endpoints {
+        for (name, url) in settings.endpoints.iter() {
             configured[format!("{name}_{}", if name == "jwks" { "uri" } else { "endpoint" })] = url.as_str().into();
         }
         Provider {

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_route::policy::OidcSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -21,7 +22,6 @@ use super::grant::{Grant, Token, UserInfoClaims};
 use super::provider::{Fault, Provider};
 use super::random;
 use super::session::Session;
-use crate::route::policy::OidcSettings;
 use crate::worker::Worker;
 use crate::worker::renewals::RenewalStoreError;
 use crate::worker::sessions::{Revocation, SessionKey, now};
@@ -87,7 +87,7 @@ pub(super) struct Renewal {
     pub(super) provider: Arc<Provider>,
     pub(super) settings: Arc<OidcSettings>,
     /// All rules that share the session.
-    pub(super) rules: Vec<OidcSettings>,
+    pub(super) rules: Vec<Arc<OidcSettings>>,
     pub(super) session: Session,
     pub(super) renewable: Renewable,
 }
@@ -151,7 +151,7 @@ impl Renewal {
             return Ok(());
         }
         let mut new = self.ask_provider(&locked).await;
-        let loses = |rule| is_allowed(rule, &locked.claims) && !is_allowed(rule, &new.claims);
+        let loses = |rule: &Arc<OidcSettings>| is_allowed(rule, &locked.claims) && !is_allowed(rule, &new.claims);
         let has_lost_access = new.token.is_none() || self.rules.iter().any(loses);
         new.generation += u32::from(has_lost_access);
         if self.store_result(&locked, &new).await && has_lost_access {

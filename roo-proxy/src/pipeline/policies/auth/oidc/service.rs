@@ -7,11 +7,11 @@ use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderValue, Response};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use roo_route::policy::ServiceUrl;
 use serde_json::Value;
 
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::request_id::RequestId;
-use crate::route::policy::ServiceUrl;
 use crate::router::Entry;
 use crate::worker::Worker;
 

@@ -7,6 +7,8 @@ use std::borrow::Cow;
 
 use http::HeaderValue;
 use http::header::SET_COOKIE;
+use roo_route::HostName;
+use roo_route::policy::OidcSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -15,8 +17,6 @@ use super::renewal::Renewable;
 use crate::codec::Request;
 use crate::message::cookie::{OIDC_PATH_PREFIX, OIDC_PREFIX, cookie};
 use crate::pipeline::context::LocalReply;
-use crate::route::host::HostName;
-use crate::route::policy::OidcSettings;
 use crate::worker::sessions::{SessionKey, digest};
 
 /// Browsers accept 4096 bytes for the name and value of a cookie.
@@ -59,7 +59,7 @@ impl SessionCookie {
         SessionCookie {
             session: SplitCookie { name: name(OIDC_PREFIX), path: "/", parts_max: SESSION_PARTS_MAX },
             id_token: SplitCookie { name: name(OIDC_PATH_PREFIX), path: LOGOUT, parts_max: ID_TOKEN_PARTS_MAX },
-            client: digest(&[issuer, client_id, client_secret]),
+            client: digest(&[issuer, client_id, &client_secret.0]),
         }
     }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use roo_route::policy::OidcSettings;
 use serde_json::Value;
 
 use super::provider::Fault;
 use super::service::{Service, TIMEOUT, encoded, form, json_body};
-use crate::route::policy::OidcSettings;
 use crate::worker::Worker;
 
 /// The response may have the only valid refresh token. Requests do not wait this long for it.
@@ -86,7 +86,7 @@ impl TokenEndpoint {
         posts_secret: bool,
     ) -> Result<Value, Rejection> {
         let id = settings.client_id.as_str();
-        let secret = settings.client_secret.as_str();
+        let secret = settings.client_secret.0.as_str();
         let basic = STANDARD.encode(format!("{}:{}", encoded(id), encoded(secret)));
         let (authorization, body) = match posts_secret {
             true => (None, form(&[grant, &[("client_id", id), ("client_secret", secret)]].concat())),

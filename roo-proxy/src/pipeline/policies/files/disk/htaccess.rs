@@ -10,8 +10,8 @@ use rustix::fs::{Mode, OFlags};
 use tokio::time::Instant;
 
 use super::{Disk, LOOKUP_TIMEOUT};
+use crate::files::directory::{DiskError, FOR_READING, blocking};
 use crate::map::Map;
-use crate::route::files::directory::{DiskError, FOR_READING, blocking};
 
 /// How long a worker remembers what the file of a directory says, or that there is none.
 const LIFETIME: Duration = Duration::from_secs(3);

@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use roo_route::fastcgi::SCRIPT_SUFFIX;
+use roo_route::files::is_served;
+use roo_route::files::path::FileTest;
 use rustix::fs::{Dir, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
@@ -14,12 +17,9 @@ use super::super::body::SMALL_BYTES_MAX;
 use super::super::listing::ENTRIES_MAX;
 use super::read::read_at;
 use super::{Body, Directory, Kind, OpenFile, Representation, Status};
+use crate::files::directory::{DiskError, FOR_READING, open_directory, real_path};
+use crate::files::site::entity_tag;
 use crate::net::descriptors::outside_reserve;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
-use crate::route::files::directory::{DiskError, FOR_READING, open_directory, real_path};
-use crate::route::files::is_served;
-use crate::route::files::path::FileTest;
-use crate::route::files::site::entity_tag;
 use crate::router::DownloadPaths;
 
 /// A younger file is not cached and has no `Last-Modified`: it may change again within the second, and `Date` lags by up to one.

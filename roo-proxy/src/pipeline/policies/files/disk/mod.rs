@@ -23,17 +23,17 @@ use rustix::io::Errno;
 use self::cache::Status;
 use self::lookup::Lookup;
 pub(super) use self::read::OpenFile;
+use roo_route::fastcgi::SCRIPT_SUFFIX;
+
 use super::body::Body;
 use super::response::Representation;
 use super::withheld::Withheld;
-use crate::fields::keys;
-use crate::net::descriptors::outside_reserve;
-use crate::net::log_throttle::LogThrottle;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
-use crate::route::files::directory::{
+use crate::files::directory::{
     BENEATH, DiskError, FOR_READING, OPENAT2_FIX, blocking, open, open_directory, open_following, real_path,
 };
-use crate::route::files::walk::has_openat2;
+use crate::files::walk::has_openat2;
+use crate::net::descriptors::outside_reserve;
+use crate::net::log_throttle::LogThrottle;
 use crate::router::{DownloadPaths, Entry};
 use crate::worker::shared::Shared;
 
@@ -92,7 +92,7 @@ impl Directory {
             has_link: AtomicBool::new(false),
             follows_links: false,
             is_internal: false,
-            is_scoped: entry.route.is_scoped(),
+            is_scoped: *entry.route.scoped,
             route: entry.origin.clone(),
             link_warnings: LogThrottle::default(),
         }
@@ -147,7 +147,7 @@ struct WouldBlock;
 
 impl Disk {
     pub(super) fn new(directory: &Path, entry: &Entry) -> Disk {
-        let follows_links = entry.route.get(keys::FILES_FOLLOW_LINKS);
+        let follows_links = *entry.route.settings().files.follow_links;
         Disk { directory: Arc::new(Directory { follows_links, ..Directory::new(directory, entry) }) }
     }
 

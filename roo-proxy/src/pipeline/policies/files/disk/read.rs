@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::io::ReadWriteFlags;
 
+use crate::files::directory::blocking;
 use crate::net::machine::WorkerLimits;
-use crate::route::files::directory::blocking;
 
 thread_local! {
     /// A new buffer would have to be zeroed for each read.

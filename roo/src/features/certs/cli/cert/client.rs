@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Subcommand;
 use http::Method;
-use roo_proxy::parse::PemBundle;
+use roo_route::parse::PemBundle;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::pem::PemPair;

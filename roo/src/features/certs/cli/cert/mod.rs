@@ -11,7 +11,7 @@ mod show;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::Method;
-use roo_proxy::Origin;
+use roo_route::Origin;
 
 use crate::cli::client::{ClientArgs, escape};
 use crate::cli::response::{self, Response, cells};

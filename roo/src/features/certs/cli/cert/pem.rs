@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use roo_acme::ImportError;
-use roo_proxy::parse::PemBundle;
+use roo_route::parse::PemBundle;
 
 use super::Failure;
 use crate::features::certs::import::private_key;

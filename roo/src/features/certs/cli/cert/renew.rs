@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::PossibleValue;
 use http::Method;
 use jiff::{SignedDuration, Timestamp};
-use roo_proxy::ShellWord;
+use roo_route::ShellWord;
 use serde_json::json;
 
 use super::{ClientArgs, Failure, Response, details, output, path, response};

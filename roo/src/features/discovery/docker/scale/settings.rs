@@ -32,7 +32,7 @@ pub(in crate::features::discovery::docker) fn warnings(service: &Service) -> Vec
 }
 
 fn parse(text: &str, longest: Duration) -> Result<Duration, String> {
-    let duration = roo_proxy::parse::duration(text).map_err(|error| error.to_string())?;
+    let duration = roo_route::parse::duration(text).map_err(|error| error.to_string())?;
     if (SHORTEST..=longest).contains(&duration) {
         return Ok(duration);
     }

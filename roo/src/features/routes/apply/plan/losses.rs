@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roo_kv::Key;
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::{Route, RuleKey};
 use serde_json::Value;
 
 use super::{After, Planner, Policies};
@@ -28,9 +29,9 @@ impl Planner<'_> {
         &mut self,
         key: &Key,
         rule: &RuleKey,
-        stored: Option<RouteDocument>,
-        listed: &RouteDocument,
-        served: RouteDocument,
+        stored: Option<Route>,
+        listed: &Route,
+        served: Route,
     ) {
         let current = self.input.current;
         let lost = match stored.and_then(|stored| stored.with_policies(|name| self.before.policies.get(name)).ok()) {
@@ -122,13 +123,13 @@ impl Planner<'_> {
 impl After {
     /// The written rules that have the field `closed`.
     pub(super) fn closed_rules(&self) -> BTreeSet<RuleKey> {
-        let is_closed = |route: &RouteDocument| route.settings().closed.is_some();
+        let is_closed = |route: &Route| route.settings().closed.is_some();
         let closed = self.changed_rules.iter().filter(|(_, route)| route.as_ref().is_some_and(is_closed));
         closed.map(|(rule, _)| rule.clone()).collect()
     }
 }
 
-fn with_host_policies(table: &RouteTable, rule: &RuleKey, route: RouteDocument) -> Value {
+fn with_host_policies(table: &RouteTable, rule: &RuleKey, route: Route) -> Value {
     value::document(&table.with_host_policies(rule, &route).unwrap_or(route))
 }
 
@@ -136,7 +137,7 @@ fn with_host_policies(table: &RouteTable, rule: &RuleKey, route: RouteDocument) 
 fn rules_of_groups<'a>(
     groups: &BTreeSet<RuleKey>,
     keys: impl Iterator<Item = &'a Key>,
-    route_of: impl Fn(&Key) -> Option<RouteDocument>,
+    route_of: impl Fn(&Key) -> Option<Route>,
     policies: &Policies,
 ) -> ByGroup<numbered::Rules> {
     let mut by_group: ByGroup<_> = groups.iter().map(|group| (group.clone(), numbered::Rules::new())).collect();

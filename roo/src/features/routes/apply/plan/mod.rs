@@ -17,8 +17,9 @@ mod warnings;
 use std::collections::BTreeMap;
 
 use roo_kv::{Key, Op, Revision};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::RouteTable;
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Route, RuleKey};
 use serde_json::Value;
 
 use self::ownership::Action;
@@ -82,7 +83,7 @@ struct After {
     state: State,
     policies: Policies,
     /// The rules that are written, or removed for `None`.
-    changed_rules: Vec<(RuleKey, Option<RouteDocument>)>,
+    changed_rules: Vec<(RuleKey, Option<Route>)>,
 }
 
 /// The results so far.

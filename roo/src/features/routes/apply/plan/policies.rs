@@ -4,8 +4,8 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use roo_kv::{Key, Revision};
-use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, ShellWord, fields};
+use roo_route::policy::{NamedPolicy, PolicyName};
+use roo_route::{Route, ShellWord, fields};
 use serde_json::Value;
 
 use super::ownership::Action;
@@ -170,10 +170,10 @@ impl<'a> PolicyUsers<'a> {
     }
 }
 
-fn count_users(routes: impl Iterator<Item: std::borrow::Borrow<RouteDocument>>) -> BTreeMap<PolicyName, usize> {
+fn count_users(routes: impl Iterator<Item: std::borrow::Borrow<Route>>) -> BTreeMap<PolicyName, usize> {
     let mut counts = BTreeMap::new();
     for route in routes {
-        let route: &RouteDocument = std::borrow::Borrow::borrow(&route);
+        let route: &Route = std::borrow::Borrow::borrow(&route);
         route.settings().policies.iter().for_each(|name| *counts.entry(name.clone()).or_default() += 1);
     }
     counts

@@ -1,16 +1,15 @@
 //! The steps of a plan that write or remove routes.
 
 use roo_kv::{Key, Op, Revision};
-use roo_proxy::policy::PolicyName;
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::policy::PolicyName;
+use roo_route::{Route, RuleKey};
 use serde_json::Value;
 
 use super::ownership::Action;
 use super::{Planner, Step, change, put};
 use crate::features::routes::apply::current::Owner;
 use crate::features::routes::apply::desired::{self, DesiredState};
-use crate::features::routes::apply::model::EntryKind::Route;
-use crate::features::routes::apply::model::{EntryChange, EntryProblem};
+use crate::features::routes::apply::model::{EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::apply::{Error, SOURCE_PREFIX};
 use crate::features::routes::{Prepared, Stored, validate, value};
 use crate::store::keys;
@@ -29,7 +28,7 @@ impl Planner<'_> {
 
             let old = current.document(key);
             self.note_loss_of_removal(&rule, &old);
-            let change = change(Route, &rule, Action::Remove, &old, &Value::Null);
+            let change = change(EntryKind::Route, &rule, Action::Remove, &old, &Value::Null);
             let ops = vec![Op::Delete { key: key.clone() }];
             self.draft.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops });
             self.after.changed_rules.push((rule, None));
@@ -45,7 +44,7 @@ impl Planner<'_> {
         mut prepared: Prepared,
     ) -> Result<(), Error> {
         if let Some(reason) = self.after.state.reserved(&rule) {
-            self.draft.conflicts.push(EntryProblem::new(Route, name, reason));
+            self.draft.conflicts.push(EntryProblem::new(EntryKind::Route, name, reason));
             return Ok(());
         }
 
@@ -53,7 +52,7 @@ impl Planner<'_> {
         let route = &prepared.route;
         let owner = self.owner_of_route(&key);
         let stored = self.comparable_stored_route(&key, route, owner.as_ref());
-        let action = self.action(Route, name, owner, stored.as_ref() == Some(route));
+        let action = self.action(EntryKind::Route, name, owner, stored.as_ref() == Some(route));
 
         // A route that is not written can still lose a protection, through a policy that the plan changes.
         let is_changed = |name: &PolicyName| self.before.policies.get(name) != self.after.policies.get(name);
@@ -65,14 +64,15 @@ impl Planner<'_> {
             Ok(served) => served,
             Err(error) => {
                 let field = Some("policies".to_owned());
-                self.draft.conflicts.push(EntryProblem { field, ..EntryProblem::new(Route, name, error) });
+                self.draft.conflicts.push(EntryProblem { field, ..EntryProblem::new(EntryKind::Route, name, error) });
                 return Ok(());
             }
         };
         self.note_losses_of_route(&key, &rule, stored, route, served);
 
         let Some(action) = action else { return Ok(()) };
-        let change = change(Route, &rule, action, &self.input.current.document(&key), &value::document(route));
+        let change =
+            change(EntryKind::Route, &rule, action, &self.input.current.document(&key), &value::document(route));
         self.add_route_step(key, name, rule, prepared, change)
     }
 
@@ -84,17 +84,12 @@ impl Planner<'_> {
     }
 
     /// The stored route, without the differences from `listed` that only say who wrote it.
-    fn comparable_stored_route(
-        &self,
-        key: &Key,
-        listed: &RouteDocument,
-        owner: Option<&Owner>,
-    ) -> Option<RouteDocument> {
+    fn comparable_stored_route(&self, key: &Key, listed: &Route, owner: Option<&Owner>) -> Option<Route> {
         let mut stored = self.input.current.route(key)?;
         stored.source.clone_from(&listed.source);
         // Within the set, a change between a scoped token and an administrator must be written. Outside, it is no conflict.
         if !owner.is_some_and(|owner| owner.is_set(self.input.set)) {
-            stored.set_scoped(listed.is_scoped());
+            stored.set_scoped(*listed.scoped);
         }
         Some(stored)
     }
@@ -116,7 +111,7 @@ impl Planner<'_> {
         writer.check_login(&state.table, &rule).map_err(Error::Refused)?;
         writer.check_directory(&state.table, route.directory()).map_err(Error::Refused)?;
         validate::check_derived_rules(&rule, (&state.table, state.named_by(&rule)), (&state.table, named))
-            .map_err(|invalid| Error::Invalid(vec![desired::problem(Route, name, invalid)]))?;
+            .map_err(|invalid| Error::Invalid(vec![desired::problem(EntryKind::Route, name, invalid)]))?;
 
         let ops = vec![put(key.clone(), prepared.seal(&current.vault, &key, None)?)];
         let seen = current.routes.get(&key).map(|entry| entry.mod_revision);
@@ -125,7 +120,7 @@ impl Planner<'_> {
         state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
 
         self.draft.steps.push(Step { change, key, seen, ops });
-        self.draft.level = self.draft.level.max(prepared.level);
+        self.draft.level = self.draft.level.max(prepared.route.feature_level());
         self.after.changed_rules.push((rule, Some(prepared.route)));
         Ok(())
     }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roo_kv::Key;
-use roo_proxy::RuleKey;
-use roo_proxy::policy::PolicyName;
+use roo_route::RuleKey;
+use roo_route::policy::PolicyName;
 use serde_json::Value;
 
 use super::{Plan, Planner, writes_a_policy};

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use roo_docker::{Import, ImportFiles, ImportOptions};
-use roo_proxy::{RouteDocument, RouteTable, RuleKey, Scheme};
+use roo_proxy::RouteTable;
+use roo_route::{Route, RuleKey, Scheme};
 use serde_json::Value;
 
 use crate::cli::client::{ClientArgs, escape};
@@ -157,7 +158,7 @@ fn web_root_notes(document: &Value) -> Vec<String> {
         for policy in policies.as_array().into_iter().flatten().filter_map(Value::as_str) {
             fields.extend(document["policies"][policy].as_object().cloned().unwrap_or_default());
         }
-        let route = RouteDocument::parse(Value::Object(fields).to_string().as_bytes());
+        let route = Route::parse(Value::Object(fields).to_string().as_bytes());
         if let (Ok(rule), Ok(route)) = (RuleKey::parse_typed(name, Scheme::Https), route) {
             rules.push((rule, route));
         }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-use roo_proxy::{RuleKey, Scheme};
+use roo_route::{RuleKey, Scheme};
 use serde_json::Value;
 
 use crate::features::routes::file::variables;

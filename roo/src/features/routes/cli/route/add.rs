@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use roo_proxy::{Destination, RuleKey, Scheme};
+use roo_route::{Destination, RuleKey, Scheme};
 use serde_json::json;
 
 use super::flags::{EXACT, RouteFlags};

@@ -1,7 +1,7 @@
 //! Writes to a route: the confirmation before, and the report after.
 
 use bytes::Bytes;
-use roo_proxy::{RouteDocument, RouteError, RuleKey};
+use roo_route::{Route, RouteError, RuleKey};
 
 use super::document::Document;
 use super::not_found;
@@ -69,7 +69,7 @@ pub(crate) fn print_warnings(response: &[u8]) {
 
 /// Keeps a private key in a route document from being sent. The node would refuse it, but the API may be plain HTTP.
 pub(crate) fn refuse_private_key(value: &[u8]) -> Result<(), Failure> {
-    match RouteDocument::parse_new(input::text::decode_lossy(value).as_bytes()) {
+    match Route::parse_new(input::text::decode_lossy(value).as_bytes()) {
         Err(error @ RouteError::PrivateKey { .. }) => Err(Failure::Usage(error.to_string())),
         _ => Ok(()),
     }

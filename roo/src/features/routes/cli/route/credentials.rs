@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use roo_proxy::fields::Field;
-use roo_proxy::parse::{PemBundle, revocation_lists_pem};
+use roo_route::fields::Field;
+use roo_route::parse::{PemBundle, revocation_lists_pem};
 use serde_json::{Value, json};
 
 use super::fields::Fields;

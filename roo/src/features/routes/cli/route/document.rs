@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use roo_proxy::RouteDocument;
-use roo_proxy::fields::{self, Field};
-use roo_proxy::parse::PemBundle;
-use roo_proxy::policy::NamedPolicy;
+use roo_route::Route;
+use roo_route::fields::{self, Field};
+use roo_route::parse::PemBundle;
+use roo_route::policy::NamedPolicy;
 use serde_json::Value;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, Pem, X509Certificate};
 
@@ -28,14 +28,14 @@ pub(crate) struct Document {
 impl Document {
     /// `None` if `value` is neither a route nor a JSON object. A node of a later release may accept such an object.
     pub(super) fn parse(value: &[u8]) -> Option<Self> {
-        let new = RouteDocument::parse_new(value).ok().map(|route| value::document(&route));
+        let new = Route::parse_new(value).ok().map(|route| value::document(&route));
         new.or_else(|| Self::canonical(value)).map(Self::new)
     }
 
     /// The JSON of a stored route, with its secrets.
     pub(super) fn canonical(value: &[u8]) -> Option<Value> {
         let text = input::text::decode(value).ok()?;
-        let text = RouteDocument::parse(text.as_bytes()).map_or(text, |route| route.to_json().into());
+        let text = Route::parse(text.as_bytes()).map_or(text, |route| route.to_json().into());
         serde_json::from_str(&text).ok().filter(Value::is_object)
     }
 
@@ -175,7 +175,7 @@ mod tests {
 
     fn document(mut settings: Value) -> Document {
         settings["to"] = json!("https://a");
-        assert!(RouteDocument::parse(settings.to_string().as_bytes()).is_ok(), "{settings}");
+        assert!(Route::parse(settings.to_string().as_bytes()).is_ok(), "{settings}");
         Document::parse(settings.to_string().as_bytes()).expect("a document")
     }
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use roo_proxy::RuleKey;
-use roo_proxy::fields::{self, Field, Kind};
-use roo_proxy::parse::suggest;
+use roo_route::RuleKey;
+use roo_route::fields::{self, Field, Kind};
+use roo_route::parse::suggest;
 use serde_json::{Value, json};
 
 use super::{Document, not_found, print_warnings, refuse_private_key};

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use roo_docker::parse_bool;
-use roo_proxy::fields::{self, Field, Kind};
-use roo_proxy::parse;
+use roo_route::fields::{self, Field, Kind};
+use roo_route::parse;
 use serde_json::{Value, json};
 
 use super::credentials::{self, AuthFlags};

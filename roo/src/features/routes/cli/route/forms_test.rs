@@ -7,8 +7,8 @@ use std::path::Path;
 
 use clap::{Args as _, FromArgMatches as _};
 use roo_docker::{Description, Snapshot, read_labels};
-use roo_proxy::RouteDocument;
-use roo_proxy::fields::{self, Field, Kind};
+use roo_route::Route;
+use roo_route::fields::{self, Field, Kind};
 use serde_json::Value;
 
 use super::*;
@@ -54,7 +54,7 @@ fn stripped_path(document: &Value) -> Option<&str> {
     document["strip_prefix"]["path"].as_str()
 }
 
-fn by_flags(document: &Value, (transport, rule, to): (&str, &str, &str), directory: &Path) -> RouteDocument {
+fn by_flags(document: &Value, (transport, rule, to): (&str, &str, &str), directory: &Path) -> Route {
     let mut words = ["add", rule, to].map(str::to_owned).to_vec();
     for (field, texts) in values(document, transport) {
         for (name, mut text) in texts {
@@ -69,10 +69,10 @@ fn by_flags(document: &Value, (transport, rule, to): (&str, &str, &str), directo
     }
     let matches = Args::augment_args(clap::Command::new("add")).try_get_matches_from(&words).unwrap();
     let value = Args::from_arg_matches(&matches).unwrap().value(&rule.parse().unwrap()).unwrap();
-    RouteDocument::parse(value.as_bytes()).expect(&value)
+    Route::parse(value.as_bytes()).expect(&value)
 }
 
-fn by_labels(document: &Value, transport: &str) -> RouteDocument {
+fn by_labels(document: &Value, transport: &str) -> Route {
     let origin: &[(&str, &str)] = match transport {
         "http" => &[("roo.host", "a.example"), ("roo.port", "80")],
         "tcp" => &[("roo.tcp.host", "a.example"), ("roo.tcp.port", "81")],
@@ -119,7 +119,7 @@ fn survives(mut document: Value, forms: (&str, &str, &str), directory: &Path) ->
     let named = if is_named { format!("{rule}/;web") } else { rule.to_owned() };
     let Ok(expected) = validate(&named.parse().unwrap(), document.to_string().as_bytes()) else { return false };
     // Labels and files lose the final line break of PEM.
-    let text = |route: &RouteDocument| route.to_json().replace("-----\\n\"", "-----\"");
+    let text = |route: &Route| route.to_json().replace("-----\\n\"", "-----\"");
     assert_eq!(text(&by_flags(&document, forms, directory)), text(&expected), "flags of {document}");
     assert_eq!(text(&by_labels(&document, transport)), text(&expected), "labels of {document}");
     true

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::Method;
-use roo_proxy::RuleKey;
+use roo_route::RuleKey;
 use serde_json::Value;
 
 use super::{Change, Document, RULE_HELP, parse_rule, print_warnings};

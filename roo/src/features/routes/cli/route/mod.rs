@@ -14,7 +14,7 @@ mod show;
 mod wait;
 
 use clap::Subcommand;
-use roo_proxy::{Origin, RuleKey, Scheme};
+use roo_route::{Origin, RuleKey, Scheme};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::change::{Change, print_warnings, refuse_private_key, write};

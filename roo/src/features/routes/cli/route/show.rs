@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_route::{Route, RuleKey};
 use serde_json::json;
 
 use super::document::Document;
@@ -78,7 +78,7 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
     // Nodes of earlier releases lack this endpoint.
     let summary = match status.status {
         StatusCode::OK => client::parse::<RouteDetails>(&served)?.summary,
-        _ => routes::Route { error: RouteDocument::parse(&value).err().map(|it| it.to_string()), ..Default::default() },
+        _ => routes::Route { error: Route::parse(&value).err().map(|it| it.to_string()), ..Default::default() },
     };
     let protections = protections(&document, &summary);
     let routes::Route { paused, error, inherited, .. } = summary;

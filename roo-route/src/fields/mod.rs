@@ -1,0 +1,23 @@
+//! The table that defines every field of a route and a named policy.
+//!
+//! The parser, merging, redaction, the feature level, labels, flags, the JSON Schema and the reference page all read it.
+
+mod common_names;
+mod examples;
+mod field;
+mod names;
+mod policy_hosts;
+mod row;
+mod rows;
+mod schema;
+mod table;
+#[cfg(test)]
+mod table_test;
+
+pub use field::{Field, Kind, Merge, PerOrigin, Section};
+pub use names::{find, suggest, suggestions};
+pub use policy_hosts::policy_hosts;
+pub use rows::OIDC_SESSION_MAX;
+pub use schema::schemas;
+pub(crate) use table::default_value;
+pub use table::{all, default_duration, get, root};

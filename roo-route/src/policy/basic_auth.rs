@@ -1,0 +1,70 @@
+//! `auth.basic`: users and their password hashes.
+
+mod hash;
+
+use std::collections::HashSet;
+
+use super::Secret;
+use crate::Defaulted;
+use crate::input::{Input, Result};
+use crate::parse::shortened;
+use crate::parsed::Parsed;
+use crate::view::View;
+pub use hash::PasswordHash;
+
+/// HTTP basic authentication.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BasicAuth {
+    /// An empty list admits nobody.
+    pub users: Vec<BasicUser>,
+    /// The realm of the challenge.
+    pub realm: Defaulted<String>,
+}
+
+/// One line of an `htpasswd` file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BasicUser {
+    /// The user name.
+    pub name: String,
+    /// The password hash.
+    pub hash: Secret,
+}
+
+impl View for BasicUser {
+    fn read(parsed: &Parsed) -> Option<BasicUser> {
+        let (name, hash) = parsed.as_str()?.split_once(':')?;
+        Some(BasicUser { name: name.to_owned(), hash: Secret(hash.to_owned()) })
+    }
+
+    fn write(&self) -> Parsed {
+        format!("{}:{}", self.name, self.hash.0).into()
+    }
+}
+
+pub(crate) fn read_users(input: &Input<'_>) -> Result<Parsed> {
+    let users = input.words(user)?;
+    let mut names = HashSet::new();
+    if let Some(user) = users.iter().find(|user| !names.insert(&user.name)) {
+        return Err(input.fault(format!("lists the user {:?} twice: keep one entry", shortened(&user.name))));
+    }
+    Ok(users.write())
+}
+
+fn user(input: &Input<'_>) -> Result<BasicUser> {
+    let line = input.value.as_str().unwrap_or_default().trim_start_matches('\u{feff}').trim();
+    let Some((name, rest)) = line.split_once(':').filter(|(name, _)| !name.is_empty()) else {
+        return Err(input.fault("is not user:hash: use the output of `htpasswd -nB USER`"));
+    };
+    // A line of an htpasswd file may have a comment as its third field.
+    let hash = rest.split(':').next().unwrap_or_default();
+    PasswordHash::parse(hash).map_err(|error| input.fault(format!("for {:?} {error}", shortened(name))))?;
+    Ok(BasicUser { name: name.to_owned(), hash: Secret(hash.to_owned()) })
+}
+
+pub(crate) fn realm(input: &Input<'_>) -> Result<Parsed> {
+    let realm = input.text()?;
+    if realm.chars().any(|c| !(' '..='~').contains(&c) || matches!(c, '"' | '\\')) {
+        return Err(input.error("write ASCII text without quotes or backslashes"));
+    }
+    Ok(realm.into())
+}

@@ -1,0 +1,68 @@
+//! The settings of a route beyond its destinations: which requests it matches, and its policies.
+//!
+//! The [table](crate::fields) defines the fields. Each feature has a file with its typed view and its own checks.
+
+pub(crate) mod affinity;
+pub(crate) mod auth;
+pub(crate) mod ban;
+pub(crate) mod basic_auth;
+mod buffering;
+pub(crate) mod cache;
+pub(crate) mod client_rules;
+pub(crate) mod compress;
+pub(crate) mod cors;
+pub(crate) mod domains;
+pub(crate) mod error_pages;
+mod exceptions;
+pub(crate) mod forward_auth;
+mod headers;
+pub(crate) mod health;
+pub(crate) mod hosts;
+mod hsts;
+pub(crate) mod jwt;
+mod maintenance;
+pub(crate) mod matching;
+mod merge;
+pub(crate) mod named;
+pub(crate) mod oidc;
+mod pattern;
+pub mod placeholders;
+mod queue;
+pub(crate) mod rate_limit;
+pub(crate) mod redirect;
+pub(crate) mod respond;
+pub(crate) mod rewrite;
+mod secret;
+mod settings;
+
+pub use crate::input::is_reserved;
+pub use crate::parsed::duration_text;
+pub use affinity::*;
+pub use auth::*;
+pub use ban::*;
+pub use basic_auth::*;
+pub use buffering::*;
+pub use cache::*;
+pub use cors::*;
+pub use domains::*;
+pub use error_pages::*;
+pub use exceptions::Exceptions;
+pub use forward_auth::*;
+pub use headers::*;
+pub use health::*;
+pub use hosts::{Exception, PolicyHosts};
+pub use hsts::*;
+pub use jwt::*;
+pub use maintenance::*;
+pub use matching::*;
+pub use merge::*;
+pub use named::*;
+pub use oidc::{Allow, OidcSettings, default_scopes, email_domain, web_url};
+pub use pattern::*;
+pub use queue::*;
+pub use rate_limit::*;
+pub use redirect::*;
+pub use respond::*;
+pub use rewrite::*;
+pub use secret::*;
+pub use settings::*;
