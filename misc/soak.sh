@@ -116,7 +116,7 @@ publish() {
 run() {
   case $1 in
     build) build ;;
-    units) cargo_test --lib --bins --test behaviour --test issuing --test cluster ;;
+    units) cargo_test --lib --test behaviour --test issuing --test cluster ;;
     apps) misc/testing/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
     issuers) cargo_test --test e2e -- issuers issuance::first_mistakes:: --include-ignored --nocapture ;;
     years) cargo_test --test e2e -- --ignored --nocapture clocks::years:: ;;

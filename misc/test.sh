@@ -26,7 +26,7 @@ quorum_module='^quorum::'
 # The variables `only` and `except` select tests by a regular expression.
 suite() {
   local names unmet skips selection=(--test "$1")
-  [ "$1" != units ] || selection=(--lib --bins --test program)
+  [ "$1" != units ] || selection=(--lib --test program)
   mapfile -t names < <(cargo_test --quiet "${selection[@]}" -- --list | sed -n 's/: test$//p')
   unmet=$(unmet_needs "$1" "${names[@]}") || return
   mapfile -t names < <(printf '%s\n' "${names[@]}" | grep -E "${only:-.}" | grep -vE "${except:-^$}")
@@ -70,7 +70,7 @@ esac
 all="${lanes[*]}${alone:+ $alone}"
 check_parts "$all" "$@"
 
-needs=core targets=(--lib --bins --test={program,behaviour,engine,issuing,cluster,e2e})
+needs=core targets=(--lib --test={program,behaviour,engine,issuing,cluster,e2e})
 read -ra chosen <<<"${*:-$all}"
 for name in "${chosen[@]}"; do
   [[ " ${core_lanes[*]} " == *" $name "* ]] || needs=test targets=()

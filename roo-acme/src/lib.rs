@@ -49,7 +49,7 @@
 //!
 //! # Layout
 //!
-//! Layers, lowest first: `directories` (well-known CAs), `error`, `http_client`, `storage` (the vault trait and the record
+//! Layers, lowest first: `public_suffix`, `directories` (well-known CAs), `error`, `http_client`, `storage` (the vault trait and the record
 //! format), `cert` (certificates, keys, import, the internal CA), `dns` (dns-01 providers and lookups), `config`, `acme` (the
 //! RFC 8555 client), `probe` (DNS, CAA and reachability checks), `schedule` (what is due, at which CA, within which rate
 //! limits), `issuer` (the loop, and the components that work under the issuer lock).
@@ -63,6 +63,7 @@ mod error;
 mod http_client;
 mod issuer;
 mod probe;
+mod public_suffix;
 mod schedule;
 mod storage;
 

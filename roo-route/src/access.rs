@@ -83,7 +83,7 @@ impl Access {
 
     /// The restrictions of `other` that this rule lacks, or has with a value that may admit other clients. A closed rule
     /// has none.
-    pub fn weaker_fields(&self, other: &Access) -> Vec<&'static Field> {
+    fn weaker_fields(&self, other: &Access) -> Vec<&'static Field> {
         if self.is_closed() { Vec::new() } else { uncovered(&self.restrictions, &other.restrictions).collect() }
     }
 

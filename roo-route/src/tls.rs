@@ -74,7 +74,7 @@ pub enum TlsVersion {
 
 impl TlsVersion {
     /// `"1.3"`, `1.3` or `"TLSv1.3"`.
-    pub fn from_json(value: &Value) -> Option<TlsVersion> {
+    fn from_json(value: &Value) -> Option<TlsVersion> {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_ascii_lowercase);
         match text.trim_start_matches("tls").trim_start_matches(['v', ' ']) {
             "1.2" => Some(TlsVersion::Tls12),

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 const ROOTS: [&str; 7] = [
-    "roo/src/main.rs",
+    "roo/src/lib.rs",
     "roo-acme/src/lib.rs",
     "roo-discovery/src/lib.rs",
     "roo-docker/src/lib.rs",
@@ -55,7 +55,7 @@ fn a_feature_is_imported_only_by_later_features_and_by_the_wiring() {
                 &order[..=position.unwrap_or_else(|| panic!("`{own}` is not in features::ALL"))]
             }
             _ if WIRING.contains(&path) => &order[..],
-            ["app" | "main.rs", ..] => &USED_BY_APP[..],
+            ["app" | "lib.rs", ..] => &USED_BY_APP[..],
             _ => &[],
         };
         for name in feature_names(&read(file), &module) {

@@ -105,7 +105,7 @@ fn is_reserved(name: &str) -> bool {
 
 /// `.example` stands for public names in documentation and tests (RFC 2606).
 fn has_public_suffix(name: &str) -> bool {
-    is_under(name, "example") || psl::suffix(name.as_bytes()).is_some_and(|suffix| suffix.is_known())
+    is_under(name, "example") || crate::public_suffix::suffix(name).is_some_and(|suffix| suffix.is_known())
 }
 
 fn has_private_host(url: &str) -> bool {

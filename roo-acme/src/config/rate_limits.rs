@@ -141,7 +141,7 @@ pub fn registered_domain(name: &str) -> &str {
     let name = name.strip_prefix("*.").unwrap_or(name);
     match name.parse::<std::net::IpAddr>() {
         Ok(_) => name,
-        Err(_) => psl::domain_str(name).unwrap_or(name),
+        Err(_) => crate::public_suffix::registered_domain(name),
     }
 }
 

@@ -228,7 +228,7 @@ fn may_be_zone(name: &Name) -> bool {
         // Roo treats `.example` as a public top-level domain.
         "" | "example" => false,
         "home.arpa" => true,
-        name => psl::suffix(name.as_bytes())
+        name => crate::public_suffix::suffix(name)
             .is_none_or(|suffix| suffix.typ() != Some(psl::Type::Icann) || suffix.as_bytes() != name.as_bytes()),
     }
 }

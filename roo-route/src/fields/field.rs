@@ -294,7 +294,7 @@ impl Field {
     }
 
     /// Whether only an administrator may write it.
-    pub fn is_admin_only(&self) -> bool {
+    pub(crate) fn is_admin_only(&self) -> bool {
         self.is_admin_only
     }
 

@@ -140,7 +140,7 @@ pub fn public_key(certificate: &X509Certificate<'_>) -> Vec<u8> {
 
 /// Refuses lists that are not for these CAs, since they would revoke nobody. The list of an unknown issuer passes as an
 /// intermediate's if a list of a known one comes with it, as nginx requires.
-pub fn check_issuers(lists: &[List]) -> Result<(), String> {
+pub(crate) fn check_issuers(lists: &[List]) -> Result<(), String> {
     match lists.first().filter(|_| lists.iter().all(List::is_of_intermediate)) {
         Some(List { name, .. }) => Err(format!(
             "has a list from {name:?}, which is not in client_tls.ca: use the list of your CA. For an intermediate CA, add \
@@ -151,7 +151,7 @@ pub fn check_issuers(lists: &[List]) -> Result<(), String> {
 }
 
 /// Refuses a list that its CA has not signed.
-pub fn check_signatures(lists: &[List]) -> Result<(), String> {
+pub(crate) fn check_signatures(lists: &[List]) -> Result<(), String> {
     match lists.iter().find(|list| list.signer == Signer::Wrong) {
         Some(List { name, .. }) => Err(format!(
             "has a list from {name:?} whose signature is not that of this CA in client_tls.ca: use the list of your CA, and \
@@ -162,7 +162,7 @@ pub fn check_signatures(lists: &[List]) -> Result<(), String> {
 }
 
 /// Drops each list that another one replaces.
-pub fn newest(lists: Vec<List>) -> Vec<List> {
+pub(crate) fn newest(lists: Vec<List>) -> Vec<List> {
     let mut kept: Vec<List> = Vec::new();
     for list in lists {
         kept.retain(|other| !list.replaces(other));

@@ -180,7 +180,7 @@ impl DnsProvider {
         zone: String,
         call: impl Fn(String) -> BoxFuture<'a, dns_update::Result<T>>,
     ) -> Result<T, DnsError> {
-        let registered = psl::domain_str(&zone).unwrap_or(&zone);
+        let registered = crate::public_suffix::registered_domain(&zone);
         let mut candidate = zone.as_str();
         loop {
             let error = match call(candidate.to_owned()).await {
