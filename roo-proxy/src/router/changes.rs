@@ -1,0 +1,168 @@
+//! Sets and removes the rules of a table.
+
+use std::collections::btree_map;
+use std::sync::Arc;
+
+use roo_route::{HostName, HostPattern, Origin, Route, RuleKey, Scheme};
+
+use super::rules::{Changes, Rule, Rules};
+use super::{HostRoutes, RouteTable, port_of};
+use crate::map::{Shared, shared};
+
+impl RouteTable {
+    /// Gives `origin` this route. If it has the same one already, that goes on where it was: its rotation does not
+    /// start anew.
+    ///
+    /// Reads the system's trusted roots from disk the first time that a destination is `https`: call it
+    /// off the request path.
+    pub fn set(&mut self, origin: &Origin, route: Route) {
+        self.set_rule(&origin.clone().into(), route);
+    }
+
+    /// Takes the route of `origin` away, if it has one. Its rules for other paths stay.
+    pub fn remove(&mut self, origin: &Origin) {
+        self.remove_rule(&origin.clone().into());
+    }
+
+    /// As [`RouteTable::set`], for any rule. Its named policies are merged in; if that fails, the rule is closed.
+    pub fn set_rule(&mut self, key: &RuleKey, route: Route) {
+        self.change_rules([(key.clone(), Some(route))]);
+    }
+
+    /// Removes a rule, if it exists.
+    pub fn remove_rule(&mut self, key: &RuleKey) {
+        self.change_rules([(key.clone(), None)]);
+    }
+
+    /// Sets each rule to its route, or removes it for `None`; the last change of a key wins. A change rebuilds all rules of
+    /// its origin, and consecutive changes of one origin share that work.
+    pub fn change_rules(&mut self, changes: impl IntoIterator<Item = (RuleKey, Option<Route>)>) {
+        let mut changes = changes.into_iter().peekable();
+        while let Some((key, route)) = changes.next() {
+            if key.transport.is_some() {
+                self.change_stream(&key, route);
+                continue;
+            }
+            let origin = key.origin.clone();
+            let mut batch = Changes::from([(key, route)]);
+            batch.extend(std::iter::from_fn(|| {
+                changes.next_if(|(key, _)| key.origin == origin && key.transport.is_none())
+            }));
+            self.change_origin(&origin, batch);
+        }
+    }
+
+    fn change_origin(&mut self, origin: &Origin, mut changes: Changes) {
+        let before = self.rules_of(origin).cloned();
+        changes
+            .retain(|key, route| before.as_ref().and_then(|rules| rules.get(key)).map(Rule::written) != route.as_ref());
+        if changes.is_empty() {
+            return;
+        }
+        let after = Rules::changed(before.as_deref(), changes, &self.protected_https(origin), &self.policies);
+        let count = |rules: Option<&Rules>| rules.map_or(0, |rules| rules.iter().count());
+        self.len = self.len + count(after.as_ref()) - count(before.as_deref());
+        match (&before, &after, port_of(origin)) {
+            (None, _, Some(port)) => *Arc::make_mut(&mut self.ports).entry((origin.scheme, port)).or_default() += 1,
+            (_, None, _) => self.forget_port(origin),
+            _ => {}
+        }
+        self.replace(origin, after);
+    }
+
+    /// For an HTTP origin, the HTTPS origins of its host that restrict access.
+    fn protected_https(&self, origin: &Origin) -> Vec<Arc<Rules>> {
+        let routes = self.host(&origin.host).filter(|_| origin.scheme == Scheme::Http);
+        let https = routes.into_iter().flat_map(|routes| routes.https.rules());
+        https.filter(|rules| rules.restricts_access).cloned().collect()
+    }
+
+    /// Serves the same routes again, after a change of something that they depend on.
+    pub(super) fn rebuild(&mut self, rules: &Rules) {
+        let rebuilt = rules.merged_again(&self.protected_https(rules.origin()), &self.policies);
+        self.replace(rules.origin(), Some(rebuilt));
+    }
+
+    /// Also rebuilds the host's HTTP origins, which may have to begin or to stop redirecting to a protected HTTPS origin.
+    fn replace(&mut self, origin: &Origin, rules: Option<Rules>) {
+        let before = self.rules_of(origin).map(Arc::as_ref);
+        let is_protected = before.into_iter().chain(&rules).any(|rules| rules.restricts_access);
+        self.replace_one(origin, rules);
+
+        if is_protected && origin.scheme == Scheme::Https {
+            let http = self.host(&origin.host).into_iter().flat_map(|routes| routes.http.rules());
+            let http: Vec<Arc<Rules>> = http.cloned().collect();
+            http.iter().for_each(|rules| self.rebuild(rules));
+        }
+    }
+
+    fn replace_one(&mut self, origin: &Origin, rules: Option<Rules>) {
+        if let Some(before) = self.rules_of(origin).cloned() {
+            self.accel_directories.remove(&before);
+        }
+        if let Some(after) = &rules {
+            self.accel_directories.add(after);
+        }
+
+        let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
+        routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
+        routes.share_identity_headers();
+        if routes.http.is_protected() || routes.https.is_protected() {
+            self.protected_hosts.insert_mut(origin.host.clone(), ());
+        } else {
+            self.protected_hosts.remove_mut(&origin.host);
+        }
+        let (hosts, name) = self.hosts_mut(&origin.host);
+        if routes.is_empty() {
+            hosts.remove_mut(name);
+        } else {
+            hosts.insert_mut(name.clone(), routes);
+        }
+        self.update_asking(&origin.host);
+    }
+
+    fn forget_port(&mut self, origin: &Origin) {
+        let Some(port) = port_of(origin) else { return };
+        let ports = Arc::make_mut(&mut self.ports);
+        if let btree_map::Entry::Occupied(mut count) = ports.entry((origin.scheme, port)) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+
+    /// Takes over from `previous` what requests have made of each route that is the same in both: its
+    /// turn in the rotation, its metric handles, its waiting handshakes. Where one came from the other by changes,
+    /// that is so already.
+    pub(crate) fn renew(mut self, previous: &RouteTable) -> RouteTable {
+        if self.lineage != previous.lineage {
+            self.exact = renewed(&self.exact, &previous.exact);
+            self.wildcard = renewed(&self.wildcard, &previous.wildcard);
+        }
+        self
+    }
+
+    fn hosts_mut<'a>(&mut self, host: &'a HostPattern) -> (&mut Shared<HostName, HostRoutes>, &'a HostName) {
+        match host {
+            HostPattern::Exact(name) => (&mut self.exact, name),
+            HostPattern::Wildcard(suffix) => (&mut self.wildcard, suffix),
+        }
+    }
+}
+
+fn renewed(
+    hosts: &Shared<HostName, HostRoutes>,
+    previous: &Shared<HostName, HostRoutes>,
+) -> Shared<HostName, HostRoutes> {
+    let mut renewed = shared();
+    for (name, routes) in hosts {
+        let mut routes = routes.clone();
+        if let Some(previous) = previous.get(name) {
+            routes.http.renew(&previous.http);
+            routes.https.renew(&previous.https);
+        }
+        renewed.insert_mut(name.clone(), routes);
+    }
+    renewed
+}
