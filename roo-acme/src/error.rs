@@ -90,18 +90,3 @@ impl OrderErrorKind {
         matches!(self, Self::DnsCredentials | Self::DnsProvider | Self::Resolver)
     }
 }
-
-/// The error and its causes in one line, each said once.
-pub(crate) fn with_sources(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text.push_str(": ");
-            text.push_str(&cause_text);
-        }
-        source = cause.source();
-    }
-    text
-}

@@ -1,6 +1,4 @@
-//! Clients of web servers, and plain exchanges, bounded in time and size, for what is no ACME.
-
-mod network;
+//! The issuer's settings for the HTTP client, and requests outside the ACME protocol, limited in time and size.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,16 +9,13 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use jiff::Timestamp;
+use roo_util::outgoing::{self, Client, ClientOptions, user_agent};
+use roo_util::with_sources;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::{ClientConfig, RootCertStore};
 
-use crate::error::{AuthorityError, with_sources};
-pub use network::{Connecting, Network, set_network};
-pub(crate) use network::{Connector, user_agent};
+use crate::error::AuthorityError;
 
 /// The end of the last `Retry-After` in response to a `POST`, by URL. Only the configured acme-dns server gets those.
 static PAUSES: Mutex<BTreeMap<String, Timestamp>> = Mutex::new(BTreeMap::new());
@@ -51,7 +46,7 @@ pub(crate) enum Plain {
 }
 
 /// A client that verifies servers by `trust` and speaks HTTP/1.1 or HTTP/2, as servers like. It follows no redirect.
-pub(crate) fn client<B>(trust: Trust, plain: Plain) -> Client<HttpsConnector<Connector>, B>
+pub(crate) fn client<B>(trust: Trust, plain: Plain) -> Client<B>
 where
     B: Body<Data: Send> + Send,
 {
@@ -63,13 +58,10 @@ where
         Trust::Roots(roots) => tls.with_root_certificates(roots),
         Trust::Verifier(Verifier(verifier)) => tls.dangerous().with_custom_certificate_verifier(verifier),
     };
-    let tls = tls.with_no_client_auth();
-    let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
-    let builder = match plain {
-        Plain::Allowed => builder.https_or_http(),
-        Plain::Refused => builder.https_only(),
-    };
-    Client::builder(TokioExecutor::new()).build(builder.enable_http1().enable_http2().wrap_connector(Connector))
+
+    let options =
+        ClientOptions { https_only: plain == Plain::Refused, http2: true, connect_timeout: Some(CONNECT_TIMEOUT) };
+    outgoing::client(tls.with_no_client_auth(), options)
 }
 
 /// `Retry-After`: seconds or a date (RFC 9110 section 10.2.3).
@@ -86,7 +78,10 @@ pub(crate) fn retry_at(headers: &HeaderMap, now: Timestamp) -> Option<Timestamp>
 
 /// For a server without a CA file of its own.
 pub(crate) fn default_trust() -> Result<Trust, AuthorityError> {
-    network::trust().map_or_else(|| system_roots().map(Trust::Roots), Ok)
+    match outgoing::ca() {
+        Some(ca) => Ok(Trust::Verifier(Verifier(ca.verifier.clone()))),
+        None => system_roots().map(Trust::Roots),
+    }
 }
 
 /// What the system trusts, from its disk.
@@ -108,7 +103,7 @@ fn system_roots() -> Result<RootCertStore, AuthorityError> {
 
 /// An HTTP client for a few requests.
 pub(crate) struct WebClient {
-    client: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    client: Client<Full<Bytes>>,
     timeout: Duration,
 }
 
@@ -145,6 +140,8 @@ impl WebClient {
         tokio::time::timeout(self.timeout, exchange).await.unwrap_or_else(|_| Err(late()))
     }
 }
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 const PAUSE_MAX: Duration = Duration::from_hours(24);
 

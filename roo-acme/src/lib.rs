@@ -92,7 +92,7 @@ pub use dns::{
     DnsWriter, PublishedAddresses, ServedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
 };
 pub use error::{AuthorityError, OrderErrorKind};
-pub use http_client::{Connecting, Network, Verifier, set_network};
+pub use http_client::Verifier;
 pub use issuer::account::account_url;
 pub use issuer::account::rollover::{RollOverError, roll_over};
 pub use issuer::ca_check::{CaProblem, ca_problem};

@@ -14,7 +14,7 @@
 //! [`gossip`] add records to it, and [`dns`] serves them. Each returns its task as a future for the caller to spawn.
 //!
 //! Layers, lowest first: `text`, `names`, `address`, `metadata`, `weight`, `instance`, `host`, `record`, `rendezvous`,
-//! `catalog`, `registry`, `setup`, `log_throttle`, `lobby`, `dns`, `gossip`.
+//! `catalog`, `registry`, `setup`, `lobby`, `dns`, `gossip`.
 
 pub mod dns;
 pub mod gossip;
@@ -27,7 +27,6 @@ mod instance;
 mod record;
 
 mod address;
-mod log_throttle;
 mod metadata;
 mod names;
 mod rendezvous;

@@ -36,11 +36,10 @@
 //! - A *worker* is a thread with its own event loop, its own listening sockets and its own pool of
 //!   upstream connections; nothing on a request's way is shared with another worker but the snapshots.
 //!
-//! Layers, lowest first: `map`, `trust`, `outgoing`, `codec`, `files`, `services`, `message`, `config`, `net`, `tls`,
+//! Layers, lowest first: `map`, `trust`, `codec`, `files`, `services`, `message`, `config`, `net`, `tls`,
 //! `upstream`, `router`, `telemetry`, `worker`, `forward`, `pipeline`, `server`, `control`.
 
 pub mod files;
-pub mod outgoing;
 pub mod trust;
 
 mod codec;
@@ -78,7 +77,6 @@ pub use net::client_address::is_private_address;
 pub use net::descriptors::reserve_descriptors_from;
 pub use net::keepalive::set_client_keepalive;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
-pub use net::log_throttle::LogThrottle;
 pub use net::machine::Machine;
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use pipeline::node_health::HEALTH_PATH;

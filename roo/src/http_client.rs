@@ -1,4 +1,5 @@
-//! The HTTP/1.1 client of the CLI, the agent, outgoing calls and `roo doctor`. Callers set their own timeouts.
+//! Single HTTP/1.1 connections to an address that the caller has chosen, for the CLI, the agent and `roo doctor`. Callers
+//! set their own timeouts.
 
 pub(crate) mod failover;
 pub(crate) mod outgoing;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const ROOTS: [&str; 7] = [
+const ROOTS: [&str; 8] = [
     "roo/src/lib.rs",
     "roo-acme/src/lib.rs",
     "roo-discovery/src/lib.rs",
@@ -15,6 +15,7 @@ const ROOTS: [&str; 7] = [
     "roo-import/src/lib.rs",
     "roo-kv/src/lib.rs",
     "roo-proxy/src/lib.rs",
+    "roo-util/src/lib.rs",
 ];
 const LAYERS_MAX: usize = 18;
 /// The files outside `features/` that may name any feature. With `features/mod.rs`, the table of store keys and the

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use instant_acme::{Error, Problem};
+use roo_util::with_sources;
 
 use super::http::HttpError;
-use crate::error::{AuthorityError, with_sources};
+use crate::error::AuthorityError;
 
 /// A failed exchange with the CA.
 #[derive(Debug, thiserror::Error)]

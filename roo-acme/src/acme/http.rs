@@ -10,10 +10,9 @@ use http::header::{RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jiff::Timestamp;
+use roo_util::outgoing::{Client, user_agent};
 use rustls::CertificateError as Rejected;
 
 use super::order_fields::OrderFields;
@@ -22,7 +21,7 @@ use crate::config::clock::Clock;
 use crate::config::settings::Settings;
 use crate::config::transport::Transport;
 use crate::error::AuthorityError;
-use crate::http_client::{Connector, Plain, client, default_trust, retry_at, user_agent};
+use crate::http_client::{Plain, client, default_trust, retry_at};
 
 /// The client handed to the ACME library.
 #[derive(Clone)]
@@ -36,7 +35,7 @@ pub(super) struct Https {
 /// How a request gets to the CA.
 #[derive(Clone)]
 enum Way {
-    Network(Box<Client<HttpsConnector<Connector>, BodyWrapper<Bytes>>>),
+    Network(Box<Client<BodyWrapper<Bytes>>>),
     Given(Arc<dyn Transport>),
 }
 

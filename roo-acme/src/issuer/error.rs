@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use roo_util::with_sources;
 
 use crate::acme::Fault;
 use crate::cert::CertificateError;
@@ -11,9 +12,8 @@ use crate::cert::keys::KeyError;
 use crate::config::challenge::Challenge;
 use crate::config::rate_limits::later;
 use crate::dns::DnsError;
-use crate::error::with_sources;
 use crate::schedule::attempts::Cause;
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::schedule::ca_selection::{Held, Scope};
 use crate::schedule::failure::{Failure, FailureKind};
 use crate::schedule::limit_scope;
@@ -229,7 +229,7 @@ impl From<InternalError> for IssueError {
 }
 
 fn kind_of(fault: &Fault, now: Timestamp) -> (FailureKind, Option<Timestamp>) {
-    let (asked, longest) = (fault.retry_after(), Backoff::UNREACHABLE.longest());
+    let (asked, longest) = (fault.retry_after(), backoff::UNREACHABLE.longest);
     let at = |wait| later(now, wait);
     match fault {
         // A short limit is waited out; the delays after refusals would soon be far longer than it.

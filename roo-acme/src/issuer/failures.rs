@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use roo_util::with_sources;
 
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::ca_list::Cas;
 use crate::config::challenge::Challenge;
 use crate::config::eligibility::is_address;
 use crate::config::fingerprint::Fingerprint;
-use crate::error::{OrderErrorKind, with_sources};
+use crate::error::OrderErrorKind;
 use crate::issuer::dns_watch;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::ledger_cache::LedgerCache;

@@ -23,7 +23,7 @@ use crate::issuer::retire::Retirer;
 use crate::issuer::revoke::Revoker;
 use crate::issuer::store::{FencedStore, attempts_of, wish_of};
 use crate::schedule::attempts::{Attempts, Cause};
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::schedule::ca_selection::{Choice, Held, Scope};
 use crate::schedule::ledger::Purpose;
 use crate::schedule::request::Wish;
@@ -279,7 +279,7 @@ impl<V: Vault> Reconciler<V> {
         tracing::warn!(name, error = attempts.last_error, failures, %next_at, "no certificate yet");
         let now = self.store.now();
         let pause_until = match self.authority.for_name(name) {
-            _ if error.is_of_store() => now.saturating_add(Backoff::UNREACHABLE.delay(1, fastrand::f64())).ok(),
+            _ if error.is_of_store() => now.saturating_add(backoff::UNREACHABLE.delay(1, fastrand::f64())).ok(),
             Authority::Acme(cas) if error.concerns_all_names(name) => self.ledgers.all_paused_until(cas, now),
             _ => None,
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::Timestamp;
+use roo_util::with_sources;
 
 use crate::acme::Fault;
 use crate::cert::Facts;
@@ -11,7 +12,6 @@ use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::ca_list::Cas;
 use crate::config::customers::Customers;
 use crate::config::fingerprint::Fingerprint;
-use crate::error::with_sources;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::store::FencedStore;
 use crate::schedule::attempts::Attempts;

@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use roo_util::with_sources;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{Id, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -40,7 +41,6 @@ use crate::config::authority::Authority;
 use crate::config::clock::Clock;
 use crate::config::customers::Customers;
 use crate::config::settings::Settings;
-use crate::error::with_sources;
 use crate::issuer::account::registration::EabSchedule;
 use crate::issuer::components::Components;
 use crate::issuer::debounce::Agenda;

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_util::with_sources;
 use tokio::sync::{OnceCell, watch};
 
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::eligibility::is_address;
 use crate::dns::addresses_of;
-use crate::error::with_sources;
 use crate::issuer::account::account_url;
 use crate::issuer::store::FencedStore;
 use crate::probe::reachability::{Reachability, SelfCheck};

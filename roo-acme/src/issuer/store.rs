@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use roo_util::with_sources;
 
 use crate::acme::StoredAccount;
 use crate::cert::renewal::renew_at;
@@ -10,7 +11,7 @@ use crate::cert::{Certificate, Managed};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::Challenge;
 use crate::config::clock::Clock;
-use crate::error::{OrderErrorKind, with_sources};
+use crate::error::OrderErrorKind;
 use crate::issuer::error::IssueError;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::challenge_history::ChallengeHistory;

@@ -5,10 +5,10 @@
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
+use roo_util::with_sources;
 use tokio::task::JoinSet;
 
 use super::request;
-use crate::error::with_sources;
 
 /// The text that any node of the cluster gives at `/.well-known/acme-challenge/<token>`.
 #[derive(Clone)]

@@ -8,16 +8,15 @@ use http::header::{HOST, LOCATION, USER_AGENT};
 use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use roo_util::AnyCertificate;
+use roo_util::outgoing::user_agent;
+use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
-
-use crate::http_client::user_agent;
 
 type Outcome = Result<Response<Bytes>, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -38,11 +37,12 @@ fn https_port(response: &Response<Bytes>, name: &str) -> Option<u16> {
     (response.status().is_redirection() && is_same_site).then(|| target.port_u16().unwrap_or(443))
 }
 
+/// Any certificate will do: the request has no secret, and the random text in the response identifies the cluster.
 async fn get_tls(name: &str, address: SocketAddr, path: &str) -> Outcome {
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate))
+        .with_custom_certificate_verifier(Arc::new(AnyCertificate::SignatureIgnored))
         .with_no_client_auth();
     let (sni, stream) = (ServerName::try_from(name.to_owned())?, TcpStream::connect(address).await?);
     exchange(TlsConnector::from(Arc::new(config)).connect(sni, stream).await?, name, path).await
@@ -56,45 +56,6 @@ async fn exchange(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, 
     let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new())?).await?.into_parts();
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
     Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
-}
-
-/// The request has no secret, and the random text in the response identifies the cluster.
-#[derive(Debug)]
-struct AnyCertificate;
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
-    }
 }
 
 #[cfg(test)]

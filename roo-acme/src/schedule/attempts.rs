@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::challenge::Challenge;
 use crate::config::rate_limits::later;
 use crate::error::OrderErrorKind;
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::schedule::dns_switch::DnsState;
 use crate::schedule::request::Wish;
 use crate::schedule::request_result::RequestResult;
@@ -135,7 +135,7 @@ impl Attempts {
         let latest = |wait| later(now, Duration::from_secs(wait));
         self.last_at = self.last_at.min(now);
         self.next_at = self.next_at.min(latest(self.wait));
-        self.other_types_at = self.other_types_at.min(later(now, Backoff::REFUSED.longest()));
+        self.other_types_at = self.other_types_at.min(later(now, backoff::REFUSED.longest));
         for at in self.cas.values_mut() {
             at.next_at = at.next_at.min(latest(at.wait));
         }

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use crate::config::challenge::Challenges;
 use crate::config::rate_limits::later;
 use crate::schedule::attempts::Attempts;
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::schedule::failure::Failure;
 use crate::schedule::next_attempt::next_validation;
 use crate::schedule::request::Wish;
@@ -51,7 +51,7 @@ impl Attempts {
         if failure.is_validation {
             // One step above the backoff of an untried challenge type, whose attempt includes the provider.
             let step = self.failures.saturating_sub(self.refusals).saturating_add(2);
-            let provider_at = later(now, Backoff::UNREACHABLE.delay(step, spread));
+            let provider_at = later(now, backoff::UNREACHABLE.delay(step, spread));
             self.other_types_at = self.next_at;
             self.next_at = self.next_at.min(provider_at.max(earliest));
         } else if let Some(earlier) = earlier.filter(|earlier| earlier.other_types_at > earlier.last_at) {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::fingerprint::Fingerprint;
 use crate::config::rate_limits::{Limit, Limits, later, registered_domain};
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::schedule::ca_selection::Scope;
 use crate::schedule::txt_usage::TxtUsage;
 use crate::storage::record::{self, RecordError};
@@ -129,7 +129,7 @@ impl Ledger {
             return;
         }
         self.failures = self.failures.saturating_add(1);
-        let pause = Backoff::UNREACHABLE.delay(self.failures, spread);
+        let pause = backoff::UNREACHABLE.delay(self.failures, spread);
         self.paused_until = now.saturating_add(pause).unwrap_or(Timestamp::MAX).min(latest);
     }
 

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::config::rate_limits::{Limit, later};
 use crate::schedule::attempts::{AtCa, Attempts, RETRY_AFTER_MAX};
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::schedule::ca_selection::TRIES;
 use crate::schedule::failure::{FailedAttempt, Failure, FailureKind};
 
@@ -70,7 +70,7 @@ impl Attempts {
     pub(crate) fn hurry_untried_types(&mut self, failure: &Failure) {
         let is_held_by_ca = failure.retry_at.is_some() || failure.ca.is_some();
         if failure.challenge.is_some() && self.untried > 0 && !is_held_by_ca {
-            let soon = later(self.last_at, Backoff::UNREACHABLE.delay(1, 0.0));
+            let soon = later(self.last_at, backoff::UNREACHABLE.delay(1, 0.0));
             self.next_at = self.next_at.min(soon.max(next_validation(self.validations_until, self.last_at)));
         }
     }
@@ -82,12 +82,12 @@ fn backoff(attempt: &FailedAttempt, failures: u32, refusals: u32) -> Duration {
     let delay = match failure.kind {
         // By its own count, or a day's outage of the CA would lead to the long waits for names that the CA refuses.
         FailureKind::Unreachable => {
-            Backoff::UNREACHABLE.delay(failures.saturating_sub(refusals).max(1), attempt.jitter)
+            backoff::UNREACHABLE.delay(failures.saturating_sub(refusals).max(1), attempt.jitter)
         }
         FailureKind::Refused => {
             // Each challenge type gets its first attempt soon.
             let has_untried_type = failure.challenge.is_some() && (refusals as usize) < attempt.challenge_types;
-            let backoff = if has_untried_type { Backoff::UNREACHABLE } else { Backoff::REFUSED };
+            let backoff = if has_untried_type { backoff::UNREACHABLE } else { backoff::REFUSED };
             // A rate limit ends when the CA says, however often it was hit.
             backoff.delay(if failure.retry_at.is_some() { 1 } else { refusals }, attempt.jitter)
         }

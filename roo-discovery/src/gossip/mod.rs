@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roo_util::LogThrottle;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -43,7 +44,6 @@ use self::members::{MemberCounts, Members, Millis};
 use self::message::{Frame, MEMBER_BYTES_MAX, Message};
 use self::view::{Update, View};
 use crate::RecordId;
-use crate::log_throttle::LogThrottle;
 use crate::registry::Registry;
 
 /// The TTL of learned records in the registry. [`View`] ends them sooner.

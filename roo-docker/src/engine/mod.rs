@@ -20,6 +20,7 @@ use bollard::query_parameters::{EventsOptionsBuilder, InspectNetworkOptionsBuild
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, models};
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
+use roo_util::with_sources;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -405,23 +406,8 @@ fn refine(host: &str, call: &'static str, error: BollardError) -> EngineError {
             }
         }
         BollardError::RequestTimeoutError => EngineError::Timeout { call, after: CALL_TIMEOUT },
-        other => EngineError::Failed { host: host.to_owned(), call, reason: chain(&other) },
+        other => EngineError::Failed { host: host.to_owned(), call, reason: with_sources(&other) },
     }
-}
-
-/// An error with all that caused it, on one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text.push_str(": ");
-            text.push_str(&cause_text);
-        }
-        source = cause.source();
-    }
-    text
 }
 
 fn container_event(event: models::EventMessage) -> ContainerEvent {

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use crate::engine::model::container::{Endpoint, Listed};
 use crate::engine::{Engine, EngineError};
 use crate::snapshot::{Snapshot, State, Task, TaskState};
-use crate::watch::backoff::Backoff;
 use crate::watch::config::Config;
 use crate::watch::container_services::{ExitedServices, HostNetworks, publish};
 use crate::watch::details::Details;
@@ -21,7 +20,7 @@ use crate::watch::environments::Environments;
 use crate::watch::events::{Stopping, stopping};
 use crate::watch::outage::Diagnoses;
 use crate::watch::served::ServedContainers;
-use crate::watch::{backoff, keep_alive, network_mode, podman, replicas};
+use crate::watch::{keep_alive, network_mode, podman, replicas, retry_delay};
 
 /// What is followed of an engine's own containers.
 #[derive(Debug)]
@@ -85,7 +84,7 @@ async fn run(
     events: watch::Sender<Started>,
     diagnoses: watch::Sender<Diagnoses>,
 ) {
-    let mut backoff = backoff(&config);
+    let mut failures = 0;
     let mut watch_state = WatchState {
         exited: ExitedServices::default(),
         served: ServedContainers::load(file).await,
@@ -102,7 +101,7 @@ async fn run(
                 biased;
                 error = listen(&engine, &sender, &events, &ending, &publisher) => error,
                 error = keep_alive(&engine, config.ping) => error,
-                error = follow(&engine, &config, &publisher, changed, &mut backoff, &ending, &mut watch_state) => error,
+                error = follow(&engine, &config, &publisher, changed, &mut failures, &ending, &mut watch_state) => error,
             },
             Err(error) => error,
         };
@@ -110,7 +109,9 @@ async fn run(
         tracing::debug!(%error, "cannot watch the local containers; will retry");
         let before = publisher.borrow().clone();
         publisher.send_replace(Arc::new(before.in_state(State::Unreachable { error: error.to_string() })));
-        sleep(backoff.pause()).await;
+
+        failures += 1;
+        sleep(retry_delay(&config, failures)).await;
     }
 }
 
@@ -174,7 +175,7 @@ async fn follow(
     config: &Config,
     publisher: &watch::Sender<Arc<Snapshot>>,
     mut changed: watch::Receiver<Started>,
-    backoff: &mut Backoff,
+    failures: &mut u32,
     ending: &StoppingContainers,
     WatchState { exited, served, details, diagnoses }: &mut WatchState,
 ) -> EngineError {
@@ -225,7 +226,7 @@ async fn follow(
         let routed = routed_containers(&publisher.borrow(), groups);
         served.update(&ids, routed).await;
 
-        backoff.reset();
+        *failures = 0;
         tokio::select! {
             Ok(()) = changed.changed() => {
                 sleep_until(began + config.debounce).await;

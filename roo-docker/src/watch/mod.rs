@@ -1,6 +1,5 @@
 //! The loop that follows an engine and publishes snapshots.
 
-pub(crate) mod backoff;
 pub(crate) mod config;
 mod container_services;
 pub(crate) mod containers;
@@ -24,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, pin_mut};
+use roo_util::Backoff;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -34,7 +34,6 @@ use crate::engine::{Engine, EngineError, ListedServices};
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, OutageCause, Problem, Service, Snapshot, State};
 use crate::translate;
-use crate::watch::backoff::Backoff;
 use crate::watch::config::Config;
 use crate::watch::deployments::{Deployments, Tracker};
 use crate::watch::images::{Images, ToldImages};
@@ -65,7 +64,7 @@ pub fn watch(config: Config, shutdown: CancellationToken) -> Watcher {
     let (told, told_images) = watch::channel(ToldImages::new());
     let (deployments_sender, deployments) = watch::channel(Arc::default());
     let pilot = Pilot {
-        backoff: backoff(&config),
+        failures: 0,
         config,
         publisher,
         rescans,
@@ -146,7 +145,8 @@ pub struct RescanError;
 /// Everything the loop owns.
 struct Pilot {
     config: Config,
-    backoff: Backoff,
+    /// How many sessions in a row have failed.
+    failures: u32,
     publisher: watch::Sender<Arc<Snapshot>>,
     rescans: mpsc::Receiver<oneshot::Sender<Arc<Snapshot>>>,
     /// Whoever asked for a rescan and is answered by the next publication.
@@ -186,7 +186,10 @@ impl Pilot {
             let Err(error) = self.session().await;
             let pause = match &error {
                 EngineError::NotManager { .. } => self.config.not_manager_retry,
-                _ => self.backoff.pause(),
+                _ => {
+                    self.failures += 1;
+                    retry_delay(&self.config, self.failures)
+                }
             };
             self.give_up(&error, pause);
             self.pause(pause).await;
@@ -217,7 +220,7 @@ impl Pilot {
             if let Err(error) = self.sync(engine).await {
                 return error;
             }
-            self.backoff.reset();
+            self.failures = 0;
             let resync = began + quiet;
             tokio::select! {
                 Ok(()) = changed.changed() => {
@@ -423,11 +426,10 @@ impl Pilot {
     }
 }
 
-/// Pauses between attempts to reach the engine. They stay short: a swarm that has its majority again is to be followed at
-/// once, and to ask costs little.
-pub(crate) fn backoff(config: &Config) -> Backoff {
-    let max = RETRY_MAX.min(config.resync);
-    Backoff::new(config.retry.min(max), max)
+/// The delay after `failures` failed attempts to reach the engine. It stays short, so that Roo soon follows a swarm that has
+/// its quorum again.
+fn retry_delay(config: &Config, failures: u32) -> Duration {
+    Backoff { first: config.retry, factor: 2, longest: RETRY_MAX.min(config.resync) }.delay(failures, fastrand::f64())
 }
 
 /// Turns the engine's events into marks of change until the stream ends or makes no sense.

@@ -13,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
 use roo_route::{Destination, DestinationHost, Route, Scheme};
+use roo_util::outgoing::{self, Tunnel};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -25,7 +26,6 @@ use crate::message::failure::Failure;
 use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::{BUFFER_BYTES, consume};
-use crate::outgoing::{self, Tunnel};
 use crate::router::Entry;
 use crate::router::target::{RecentHost, Target};
 use crate::upstream::connection::Connection;
@@ -83,7 +83,7 @@ impl SubrequestClient {
         let mut client = SubrequestClient { pause: Some(ArcSwapOption::empty()), ..Self::new(entry, destination) };
         let route = &mut client.route;
         if let Some(ca) = outgoing::ca() {
-            route.tls.ca = Some(ca.certificates_pem() + route.tls.ca.as_deref().unwrap_or_default());
+            route.tls.ca = Some(ca.pem.clone() + route.tls.ca.as_deref().unwrap_or_default());
         }
         let name = match (&destination.host, destination.scheme) {
             (DestinationHost::Address(address), Scheme::Https) => address.to_string(),

@@ -13,8 +13,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
-
-use super::log_throttle::LogThrottle;
+use roo_util::LogThrottle;
 
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
 

@@ -15,13 +15,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
+use roo_util::LogThrottle;
 use rustix::io::{ReadWriteFlags, preadv2};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use super::buffer::BUFFER_BYTES;
 use super::fairness::Pacer;
-use super::log_throttle::LogThrottle;
 use extents::Extents;
 use storage::SpoolFile;
 pub(crate) use storage::{Disk, Purpose, SMALL_BODY_BYTES, Storage};

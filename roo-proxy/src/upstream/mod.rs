@@ -38,6 +38,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwapOption, Guard};
 use ipnet::IpNet;
+use roo_util::outgoing::Tunnel;
 use tokio::time::Instant;
 
 pub(crate) use crate::codec::limits::TRIES;
@@ -46,7 +47,6 @@ use roo_route::{
 };
 
 use crate::codec::limits::WAITING_MAX;
-use crate::outgoing::Tunnel;
 use crate::services::{ServiceTable, orchestrated};
 use evidence::{Evidence, Outcome, RequestTimes};
 use group::{Group, Sources, Tried};

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use arc_swap::ArcSwap;
 use roo_route::parse::{PemBundle, TrustError};
 use roo_route::{DestinationHost, UpstreamTls};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use roo_util::AnyCertificate;
+use rustls::ClientConfig;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::ServerName;
 
 use super::client_cert::{ClientCertificates, Identity};
 use crate::tls::key_exchange;
@@ -115,11 +116,11 @@ impl Client {
             kx_groups: key_exchange::ALL_GROUPS.to_vec(),
             ..rustls::crypto::aws_lc_rs::default_provider()
         });
-        let builder = ClientConfig::builder_with_provider(provider.clone())
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|fault| fault.to_string())?;
         let verifier: Arc<dyn ServerCertVerifier> = if settings.insecure {
-            Arc::new(AcceptAny::new(&provider))
+            Arc::new(AnyCertificate::SignatureIgnored)
         } else {
             let ca = PemBundle::parse(settings.ca.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
             if settings.ca.is_some() && ca.certificates.is_empty() {
@@ -140,54 +141,6 @@ impl Client {
 /// The protocols' names in a handshake (RFC 7301 §6).
 pub(crate) const H2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
-
-/// For routes that say `insecure`: any certificate will do.
-///
-/// The handshake signature is not checked either. It only proves that the server has the key of a certificate that anyone can
-/// make, and rustls cannot check it for the X.509 version 1 certificates and short RSA keys of old devices.
-#[derive(Debug)]
-struct AcceptAny(WebPkiSupportedAlgorithms);
-
-impl AcceptAny {
-    fn new(provider: &CryptoProvider) -> AcceptAny {
-        AcceptAny(provider.signature_verification_algorithms)
-    }
-}
-
-impl ServerCertVerifier for AcceptAny {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        [self.0.supported_schemes(), vec![SignatureScheme::RSA_PKCS1_SHA1]].concat()
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::SystemTime;
 
+use roo_util::LogThrottle;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -35,7 +36,6 @@ use crate::message::header_cache::HeaderCache;
 use crate::net::budget::admission::must_wait;
 use crate::net::buffer::Buffers;
 use crate::net::deadline::Sweep;
-use crate::net::log_throttle::LogThrottle;
 use crate::router::Entry;
 use crate::telemetry::access_log::{Journal, Writer};
 use crate::telemetry::event::Event;

@@ -171,7 +171,7 @@ pub(crate) struct Config {
     pub(crate) otlp: Option<OtlpConfig>,
     /// Where problems are reported, if they are.
     pub(crate) notify: Option<NotifyConfig>,
-    pub(crate) outgoing: roo_proxy::outgoing::Settings,
+    pub(crate) outgoing: roo_util::outgoing::Settings,
     pub(crate) authority: Authority,
     pub(crate) failover: Option<FailoverConfig>,
     /// Which keys new certificates have.

@@ -2,14 +2,18 @@
 
 use std::path::Path;
 
-use roo_proxy::outgoing::Settings;
+use http::HeaderValue;
 use roo_proxy::trust::{Roots, server_verifier};
-use roo_route::parse::PemBundle;
+use roo_route::parse::{PemBundle, TrustError};
+use roo_util::outgoing::{Ca, Settings};
 
 use super::Reader;
 
 pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> Settings {
-    let (mut settings, surroundings) = (Settings::default(), reader.sources.surroundings);
+    let mut settings = Settings::default();
+    settings.set_user_agent(HeaderValue::from_static(concat!("roo/", env!("CARGO_PKG_VERSION"))));
+
+    let surroundings = reader.sources.surroundings;
     let variable = |names: [&'static str; 2]| {
         names.into_iter().find_map(|name| Some((name, surroundings.env(name).filter(|text| !text.trim().is_empty())?)))
     };
@@ -19,11 +23,17 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> Setti
     {
         warnings.push(format!("{name} is ignored, except for DNS providers, so other calls are direct: {error}"));
     }
+
     reader.read("outgoing-ca-file", |path| {
         let bytes = surroundings.read_bytes(Path::new(path)).map_err(|error| error.to_string())?;
         let bundle = PemBundle::parse(bytes).map_err(|error| format!("{path}: {error}"))?;
-        server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| format!("{path}: {error}"))?;
-        settings.set_ca(bundle);
+        if bundle.certificates.is_empty() {
+            return Err(format!("{path}: {}", TrustError::Empty));
+        }
+
+        let verifier = server_verifier(&bundle.certificates, Roots::ListedAndSystem)
+            .map_err(|error| format!("{path}: {error}"))?;
+        settings.set_ca(Ca { pem: bundle.certificates_pem(), verifier });
         Ok(())
     });
     settings

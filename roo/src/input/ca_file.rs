@@ -18,10 +18,10 @@ pub(crate) fn client_config(ca_file: Option<&Path>) -> Result<ClientConfig, Stri
             let bundle = PemBundle::parse(bytes).map_err(|error| invalid(&error))?;
             trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid(&error))?
         }
-        None => {
-            let listed = roo_proxy::outgoing::ca().map_or(&[][..], |ca| &ca.certificates);
-            trust::server_verifier(listed, Roots::ListedAndSystem).map_err(|error| error.to_string())?
-        }
+        None => match roo_util::outgoing::ca() {
+            Some(ca) => ca.verifier.clone(),
+            None => trust::server_verifier(&[], Roots::ListedAndSystem).map_err(|error| error.to_string())?,
+        },
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderValue, Method, Response};
-use http_body_util::Full;
+use http_body_util::{BodyExt, Full, Limited};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message;
-use roo_proxy::outgoing::retry_after;
+use roo_util::outgoing::retry_after;
 
 use crate::config::OtlpConfig;
 use crate::http_client::BoxError;
@@ -51,7 +51,7 @@ impl Client {
     }
 
     /// Makes one attempt to export an encoded batch.
-    pub(super) async fn post(&mut self, body: Bytes) -> Result<Rejected, ExportError> {
+    pub(super) async fn post(&self, body: Bytes) -> Result<Rejected, ExportError> {
         let temporary = |cause| ExportError::Temporary { cause, retry_after: Duration::ZERO };
         let timeout = self.config.timeout;
         let response = tokio::time::timeout(timeout, self.exchange(body)).await;
@@ -71,14 +71,17 @@ impl Client {
         Err(ExportError::Temporary { cause, retry_after: retry_after(response.headers()) })
     }
 
-    async fn exchange(&mut self, body: Bytes) -> Result<Response<Bytes>, BoxError> {
+    async fn exchange(&self, body: Bytes) -> Result<Response<Bytes>, BoxError> {
         let mut request =
             self.http.request(Method::POST).header(CONTENT_TYPE, "application/x-protobuf").body(Full::new(body))?;
         if self.config.gzip {
             request.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
         request.headers_mut().extend(self.config.headers.clone());
-        // The status decides, even if the body is too long.
-        Ok(self.http.exchange(request, RESPONSE_BYTES_MAX).await?.map(Option::unwrap_or_default))
+
+        let (head, body) = self.http.send(request).await?.into_parts();
+        // The status decides, even if the body is incomplete or too long.
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.unwrap_or_default();
+        Ok(Response::from_parts(head, body.to_bytes()))
     }
 }

@@ -15,11 +15,12 @@ pub(crate) mod rollover;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use roo_util::with_sources;
+
 use crate::acme::{Fault, Session, StoredAccount};
 use crate::cert::keys::{self, KeyKind};
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::settings::Settings;
-use crate::error::with_sources;
 use crate::issuer::account::registration::cas_with_eab;
 use crate::issuer::error::IssueError;
 use crate::issuer::ledger_cache::LedgerCache;

@@ -14,7 +14,7 @@ use crate::cert::keys::{self, KeyKind};
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
-use crate::schedule::backoff::Backoff;
+use crate::schedule::backoff;
 use crate::storage::{Item, Vault, record};
 
 /// The key of an account that is being registered. No `Debug`: it holds the key.
@@ -75,7 +75,7 @@ impl EabSchedule {
     pub(crate) fn ran(&mut self, all_exist: bool) {
         self.failures = self.failures.saturating_add(u32::from(!all_exist));
         self.next_at =
-            (!all_exist).then(|| Instant::now() + Backoff::UNREACHABLE.delay(self.failures, fastrand::f64()));
+            (!all_exist).then(|| Instant::now() + backoff::UNREACHABLE.delay(self.failures, fastrand::f64()));
     }
 }
 

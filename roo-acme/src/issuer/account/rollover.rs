@@ -4,11 +4,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_util::with_sources;
 use tokio::time::{Instant, sleep};
 
 use crate::config::authority::Authority;
 use crate::config::settings::Settings;
-use crate::error::with_sources;
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;

@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_util::with_sources;
 use tokio::time::timeout;
 
 use crate::acme::{Fault, Proof, Stage};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::Challenge;
 use crate::dns::{DnsConfig, DnsError};
-use crate::error::with_sources;
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::stored::ActiveOrder;

@@ -12,13 +12,13 @@ use std::time::Duration;
 use async_nats::{Client, ConnectOptions, Subscriber};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use roo_util::LogThrottle;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use self::envelope::{Kind, Message};
 use self::relay::Relay;
 use super::LocalHost;
-use crate::log_throttle::LogThrottle;
 use crate::registry::Registry;
 use crate::setup::Setup;
 use crate::{HostRecord, RecordId, Source};

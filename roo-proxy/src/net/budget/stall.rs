@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use roo_util::LogThrottle;
 use tokio::time::Instant;
 
 use super::{BUDGET, Budget, Use, account, count_lost_transfer};
 use crate::map::Map;
-use crate::net::log_throttle::LogThrottle;
 
 /// The name of the counter of evicted transfers.
 pub(crate) const EVICTIONS: &str = "roo_stalled_evictions_total";

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_route::RuleKey;
+use roo_util::LogThrottle;
 use rustls::CertificateError;
 use tokio::task::JoinSet;
 
-use crate::net::log_throttle::LogThrottle;
 use crate::router::Entry;
 use crate::tls::{ClientCertificate, Secured};
 use crate::worker::shared::Shared;

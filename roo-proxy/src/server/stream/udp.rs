@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roo_route::Transport;
+use roo_util::LogThrottle;
 use rustix::io::Errno;
 use socket2::SockRef;
 use tokio::io::Interest;
@@ -26,7 +27,6 @@ use crate::forward::pick::Picked;
 use crate::forward::report::record_connect_error;
 use crate::forward::{stream, wake};
 use crate::message::failure::Failure;
-use crate::net::log_throttle::LogThrottle;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::ConnectError;

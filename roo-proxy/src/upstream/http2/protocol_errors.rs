@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::net::log_throttle::LogThrottle;
+use roo_util::LogThrottle;
 
 pub(crate) const UPSTREAM_PROTOCOL_ERRORS: &str = "roo_upstream_http2_protocol_errors_total";
 

@@ -14,13 +14,13 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use roo_util::LogThrottle;
 
 use super::shared::Shared;
 use super::versioned::Snapshot;
 use crate::codec::proxy_protocol::Ends;
 use crate::map::Map;
 use crate::net::client_address::{ClientAddress, Grant, is_private_address};
-use crate::net::log_throttle::LogThrottle;
 use bans::{BanCause, Bans};
 use countries::Countries;
 use networks::Networks;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use http::StatusCode;
 use roo_route::Route;
+use roo_util::LogThrottle;
 
 use super::Admission;
 use super::networks::Networks;
 use crate::message::failure::Refusal;
 use crate::net::client_address::{ClientAddress, Grant};
-use crate::net::log_throttle::LogThrottle;
 
 pub(crate) const CLIENT_DENIED: Refusal =
     Refusal { status: StatusCode::FORBIDDEN, reason: "client-denied", message: "this address is not allowed" };

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use roo_proxy::LogThrottle;
+use roo_util::LogThrottle;
 
 use crate::api::ApiError;
 

@@ -232,7 +232,7 @@ async fn prepare_process(config: &Config, mode: Mode) -> Result<(Metrics, signal
     }
 
     let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
-    crate::http_client::outgoing::install(&config.outgoing);
+    config.outgoing.install();
     roo_proxy::set_client_keepalive(config.client_keepalive);
     let reopen = signals::Reopen::listen()?;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::LOCATION;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use roo_proxy::outgoing::retry_after;
+use roo_util::outgoing::retry_after;
 use url::{Position, Url};
 
 use crate::http_client::outgoing::UrlClient;

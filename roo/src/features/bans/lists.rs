@@ -12,6 +12,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::HeaderMap;
 use roo_kv::{Op, ReadLevel, Store};
 use roo_proxy::{Control, IpNet};
+use roo_util::Backoff;
 use url::Url;
 
 use super::attempts::Attempts;
@@ -109,7 +110,8 @@ impl Fetcher {
 /// The delay after an error that follows `failures` others.
 fn retry_delay(error: &UpdateError, failures: u32, interval: Duration) -> Duration {
     let longest = if error.status.is_some() { interval } else { interval.min(UNREACHABLE_INTERVAL_MAX) };
-    RETRY_INTERVAL.saturating_mul(4_u32.saturating_pow(failures)).min(longest).max(error.retry_after)
+    let backoff = Backoff { first: RETRY_INTERVAL, factor: 4, longest };
+    backoff.delay(failures.saturating_add(1), 0.0).max(error.retry_after)
 }
 
 #[cfg(test)]

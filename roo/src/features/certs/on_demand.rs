@@ -12,8 +12,9 @@ use roo_acme::{
     wildcard_above,
 };
 use roo_kv::{Error, Expect, Key, PutOptions, ReadLevel, Store};
-use roo_proxy::{Control, LogThrottle};
+use roo_proxy::Control;
 use roo_route::HostName;
+use roo_util::LogThrottle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -15,6 +15,7 @@ use percent_encoding::percent_decode;
 use roo_route::files::{MediaType, MediaTypes, X_ACCEL_REDIRECT};
 use roo_route::parse::shortened;
 use roo_route::policy::Pattern;
+use roo_util::LogThrottle;
 
 use super::disk::{Disk, FileLookup};
 use super::headers::SentFile;
@@ -23,7 +24,6 @@ use super::{NOT_FOUND, NOT_READABLE, UNAVAILABLE};
 use crate::codec::Kind;
 use crate::files::directory::DiskError;
 use crate::message::failure::Refusal;
-use crate::net::log_throttle::LogThrottle;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::policies::{Decision, Policy};

@@ -25,6 +25,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use http::header::{ALLOW, CACHE_CONTROL};
 use http::{HeaderValue, StatusCode};
+use roo_util::LogThrottle;
 
 use self::disk::Disk;
 pub(super) use self::exceptions::compile_trial;
@@ -42,7 +43,6 @@ use crate::codec::{Request, items};
 use crate::files::directory::DiskError;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
-use crate::net::log_throttle::LogThrottle;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect};
 use crate::pipeline::response::ResponseHead;

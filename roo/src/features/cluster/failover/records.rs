@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use roo_acme::{PublishedAddresses, ServedAddresses};
 use roo_kv::{ReadLevel, Role};
+use roo_util::Backoff;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,8 +28,7 @@ const READ_INTERVAL_MIN: Duration = Duration::from_secs(30);
 /// Also the interval while no name server responds.
 const READ_INTERVAL_MAX: Duration = Duration::from_hours(1);
 const PROVIDER_TIMEOUT: Duration = Duration::from_mins(1);
-const BACKOFF_MIN: Duration = Duration::from_secs(2);
-const BACKOFF_MAX: Duration = Duration::from_mins(2);
+const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), factor: 2, longest: Duration::from_mins(2) };
 
 /// Compares the records with the plan after each round of checks.
 pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], health: watch::Receiver<Health>) {
@@ -39,10 +39,10 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
     let mut read_interval = READ_INTERVAL_MIN;
     let mut changed_at = Instant::now();
     let mut query_due = Instant::now();
-    let mut backoff = BACKOFF_MIN;
+    let mut failures = 0;
 
     while writer.health.changed().await.is_ok() {
-        let has_failed = backoff > BACKOFF_MIN;
+        let has_failed = failures > 0;
         let plan = known.as_ref().map(|known| writer.plan(known));
         let needs_change = known.as_ref().is_none_or(|known| writer.needs_change(known));
         let differs = plan.is_some_and(|plan| writer.differs(&plan));
@@ -57,17 +57,18 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
             match timeout(PROVIDER_TIMEOUT, writer.update(has_failed)).await.unwrap_or_else(timed_out) {
                 Ok(published) => known = Some(published),
                 Err(error) => {
-                    tracing::warn!(name, error, retry_seconds = backoff.as_secs(), "cannot update the DNS records");
+                    failures += 1;
+                    let delay = BACKOFF.delay(failures, 0.0);
+                    tracing::warn!(name, error, retry_seconds = delay.as_secs(), "cannot update the DNS records");
                     writer.report(known.as_ref(), Some(&error));
-                    sleep(backoff).await;
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    sleep(delay).await;
                     continue;
                 }
             }
 
             read_at = Instant::now();
             query_due = Instant::now();
-            backoff = BACKOFF_MIN;
+            failures = 0;
             read_interval = (read_interval * 2).min(READ_INTERVAL_MAX);
             if needs_change {
                 changed_at = Instant::now();

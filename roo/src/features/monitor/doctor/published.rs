@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{KinError, Publication};
-use roo_proxy::LogThrottle;
 use roo_route::ShellWord;
+use roo_util::LogThrottle;
 
 use crate::features::monitor::Monitor;
 use crate::features::monitor::finding::{Finding, Severity};

@@ -8,7 +8,7 @@ use roo_kv::{Op, ReadLevel};
 use tokio_util::sync::CancellationToken;
 
 use super::message::shortened;
-use super::outbox::{Backoff, Outbox, topic};
+use super::outbox::{Outbox, Retry, topic};
 use super::reporter::{Poll, Reporter};
 use super::routes::rule_of;
 use super::{Notifier, QUEUED};
@@ -57,7 +57,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
     let mut outbox = stored.clone();
     let mut reporter = Reporter::new(notifier.checks);
-    let mut backoff = Backoff::default();
+    let mut retry = Retry::default();
 
     loop {
         let Some((poll, accepted_by)) = stopping.run_until_cancelled(poll(monitor, &outbox)).await else { return };
@@ -94,7 +94,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
                     }
                 }
                 metrics::gauge!(QUEUED).set(outbox.queue.len() as f64);
-                if stopping.is_cancelled() || !outbox.deliver(notifier, &mut backoff).await {
+                if stopping.is_cancelled() || !outbox.deliver(notifier, &mut retry).await {
                     break;
                 }
             }

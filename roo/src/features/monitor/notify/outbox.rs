@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use roo_kv::NodeId;
 use roo_proxy::evidence::Millis;
+use roo_util::Backoff;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -52,7 +53,7 @@ fn has_expired(reported: &Finding, current: &Finding) -> bool {
 
 /// When the next delivery may be tried.
 #[derive(Default)]
-pub(super) struct Backoff {
+pub(super) struct Retry {
     failures: u32,
     until: Option<Instant>,
 }
@@ -122,8 +123,8 @@ impl Outbox {
     }
 
     /// Tries to deliver the oldest message, if that is due. Returns whether it has left the queue.
-    pub(super) async fn deliver(&mut self, notifier: &Notifier, backoff: &mut Backoff) -> bool {
-        let is_due = backoff.until.is_none_or(|until| until <= Instant::now());
+    pub(super) async fn deliver(&mut self, notifier: &Notifier, retry: &mut Retry) -> bool {
+        let is_due = retry.until.is_none_or(|until| until <= Instant::now());
         let Some(message) = self.queue.front().filter(|_| is_due) else { return false };
         match notifier.webhook.post(message, &notifier.monitor).await {
             Ok(()) => {
@@ -136,14 +137,15 @@ impl Outbox {
                 self.drop_first("rejected");
             }
             Err(error) => {
-                let delay = notifier.interval.saturating_mul(1 << backoff.failures.min(16)).min(BACKOFF_MAX);
-                let delay = delay.max(error.retry_after());
-                *backoff = Backoff { failures: backoff.failures + 1, until: Some(Instant::now() + delay) };
+                retry.failures += 1;
+                let backoff = Backoff { first: notifier.interval, factor: 2, longest: BACKOFF_MAX };
+                let delay = backoff.delay(retry.failures, 0.0).max(error.retry_after());
+                retry.until = Some(Instant::now() + delay);
                 tracing::warn!(%error, retry_in = ?delay, "cannot send a notification; check --notify");
                 return false;
             }
         }
-        *backoff = Backoff::default();
+        *retry = Retry::default();
         true
     }
 

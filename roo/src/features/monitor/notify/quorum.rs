@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Notifier;
 use super::debounce::Debounce;
-use super::outbox::{Backoff, Outbox};
+use super::outbox::{Outbox, Retry};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::now_millis;
 use crate::features::monitor::{Monitor, calls};
@@ -33,8 +33,7 @@ pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
         let has_reported = monitor.has_reported_quorum_loss.load(Ordering::Relaxed);
         Peer { has_leader: monitor.store.status().phase == Phase::Ready, has_reported }
     });
-    let (mut outbox, mut debounce, mut backoff) =
-        (Outbox::default(), Debounce::new(notifier.checks), Backoff::default());
+    let (mut outbox, mut debounce, mut retry) = (Outbox::default(), Debounce::new(notifier.checks), Retry::default());
     let checks = async {
         loop {
             tokio::time::sleep(notifier.interval).await;
@@ -43,7 +42,7 @@ pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
             let disk = full_disk(monitor, has_reported(&outbox, Check::Disk)).await;
             outbox.update(&quorum.into_iter().chain(disk).collect::<Vec<_>>(), &mut debounce, now_millis(), |_| {});
             monitor.has_reported_quorum_loss.store(has_reported(&outbox, Check::Quorum), Ordering::Relaxed);
-            while outbox.deliver(&notifier, &mut backoff).await {}
+            while outbox.deliver(&notifier, &mut retry).await {}
         }
     };
     stopping.run_until_cancelled(checks).await;

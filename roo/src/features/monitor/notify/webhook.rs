@@ -8,7 +8,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use jiff::Timestamp;
-use roo_proxy::outgoing::retry_after;
+use roo_util::outgoing::retry_after;
 use serde_json::json;
 use url::Url;
 

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use roo_util::LogThrottle;
 use rustix::fs::{CWD, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
@@ -33,7 +34,6 @@ use crate::files::directory::{
 };
 use crate::files::walk::has_openat2;
 use crate::net::descriptors::outside_reserve;
-use crate::net::log_throttle::LogThrottle;
 use crate::router::{DownloadPaths, Entry};
 use crate::worker::shared::Shared;
 

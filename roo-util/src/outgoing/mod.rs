@@ -1,6 +1,8 @@
-//! How this process reaches outside services: its forward proxy, its additional CA certificates, and `Retry-After`.
+//! How this process reaches outside services: its HTTP client, its forward proxy, its additional CA certificates, and `Retry-After`.
 //!
 //! Upstreams and peers are not outside services.
+
+mod client;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -8,13 +10,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use http::header::RETRY_AFTER;
-use http::{HeaderMap, Uri};
+use http::{HeaderMap, HeaderValue, Uri};
 use hyper_util::client::legacy::connect::proxy;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
-use roo_route::parse::PemBundle;
+use rustls::client::danger::ServerCertVerifier;
 use tokio::net::TcpStream;
 use tower::{ServiceExt, service_fn};
+
+pub use client::{Client, ClientOptions, Connector, client};
 
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(24);
 
@@ -24,7 +28,17 @@ static INSTALLED: OnceLock<Settings> = OnceLock::new();
 #[derive(Clone, Default)]
 pub struct Settings {
     proxy: Option<Arc<Matcher>>,
-    ca: Option<Arc<PemBundle>>,
+    ca: Option<Ca>,
+    user_agent: Option<HeaderValue>,
+}
+
+/// The certificates that are trusted besides the system's roots.
+#[derive(Clone)]
+pub struct Ca {
+    /// The certificates as PEM.
+    pub pem: String,
+    /// Trusts these certificates and the system's roots.
+    pub verifier: Arc<dyn ServerCertVerifier>,
 }
 
 /// A URL that is not that of an HTTP proxy. The message omits it, since it may have a password.
@@ -54,8 +68,13 @@ impl Settings {
     }
 
     /// Sets the certificates that are trusted besides the system's roots.
-    pub fn set_ca(&mut self, ca: PemBundle) {
-        self.ca = Some(Arc::new(ca));
+    pub fn set_ca(&mut self, ca: Ca) {
+        self.ca = Some(ca);
+    }
+
+    /// Sets the `User-Agent` of requests.
+    pub fn set_user_agent(&mut self, user_agent: HeaderValue) {
+        self.user_agent = Some(user_agent);
     }
 
     /// Makes these the settings of the process. Only the first call counts.
@@ -85,8 +104,14 @@ fn exemption(entry: &str) -> &str {
 }
 
 /// The certificates that are trusted besides the system's roots.
-pub fn ca() -> Option<&'static PemBundle> {
-    INSTALLED.get()?.ca.as_deref()
+pub fn ca() -> Option<&'static Ca> {
+    INSTALLED.get()?.ca.as_ref()
+}
+
+/// The `User-Agent` of requests, such as `roo/1.2.0`. Without installed settings it has no version.
+pub fn user_agent() -> HeaderValue {
+    let installed = INSTALLED.get().and_then(|settings| settings.user_agent.clone());
+    installed.unwrap_or(HeaderValue::from_static("roo"))
 }
 
 /// The tunnel to an HTTPS server, or `None` if it is called directly.
@@ -115,17 +140,21 @@ impl Tunnel {
     }
 
     /// The proxy's host and port.
-    pub(crate) fn proxy(&self) -> String {
+    pub fn proxy(&self) -> String {
         format!("{}:{}", self.proxy.uri().host().unwrap_or_default(), self.proxy.uri().port_u16().unwrap_or(80))
     }
 
     /// The server's address, unless it has a name.
-    pub(crate) fn address(&self) -> Option<SocketAddr> {
+    pub fn address(&self) -> Option<SocketAddr> {
         self.target.parse().ok()
     }
 
     /// Sends the request on a connection to the proxy.
-    pub(crate) async fn open(&self, stream: TcpStream) -> io::Result<TcpStream> {
+    ///
+    /// # Errors
+    ///
+    /// If the proxy refuses.
+    pub async fn open(&self, stream: TcpStream) -> io::Result<TcpStream> {
         let mut stream = Some(TokioIo::new(stream));
         let connector = service_fn(move |_: Uri| {
             std::future::ready(stream.take().ok_or(io::Error::from(io::ErrorKind::NotConnected)))

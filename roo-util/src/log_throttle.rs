@@ -25,7 +25,8 @@ impl LogThrottle {
     }
 
     /// Allows `burst` lines at once, and then one line in each `interval`.
-    pub(crate) const fn with_burst(interval: Duration, burst: u32) -> Self {
+    #[must_use]
+    pub const fn with_burst(interval: Duration, burst: u32) -> Self {
         Self { interval, burst, busy_until: AtomicU64::new(0) }
     }
 

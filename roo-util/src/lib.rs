@@ -1,0 +1,15 @@
+//! What several of Roo's crates share. Nothing here knows about routes, certificates or the store.
+//!
+//! Layers, lowest first: `backoff`, `error_chain`, `log_throttle`, `any_certificate`, `outgoing`.
+
+pub mod outgoing;
+
+mod any_certificate;
+mod backoff;
+mod error_chain;
+mod log_throttle;
+
+pub use any_certificate::AnyCertificate;
+pub use backoff::Backoff;
+pub use error_chain::with_sources;
+pub use log_throttle::LogThrottle;
