@@ -1,8 +1,9 @@
 //! What several of Roo's crates share. Nothing here knows about routes, certificates or the store.
 //!
-//! Layers, lowest first: `backoff`, `error_chain`, `log_throttle`, `any_certificate`, `outgoing`.
+//! Layers, lowest first: `text`, `backoff`, `error_chain`, `log_throttle`, `any_certificate`, `outgoing`.
 
 pub mod outgoing;
+pub mod text;
 
 mod any_certificate;
 mod backoff;

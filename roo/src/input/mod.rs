@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// The most characters of a value that an error message repeats.
 const QUOTED_CHARS_MAX: usize = 200;
+/// The most characters of a library's error message, which may repeat the value.
+const MESSAGE_CHARS_MAX: usize = 600;
 
 /// Parses a duration such as `30s`, `1m30s` or `2d`; a bare number is seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
@@ -31,9 +33,18 @@ pub(crate) fn boolean(text: &str) -> Result<bool, String> {
 
 /// `text` in backticks for an error message, shortened and with control characters escaped.
 pub(crate) fn quote(text: &str) -> String {
-    match text.char_indices().nth(QUOTED_CHARS_MAX) {
-        Some((end, _)) => format!("`{}…`", printable(&text[..end])),
-        None => format!("`{}`", printable(text)),
+    format!("`{}`", printable_start(text, QUOTED_CHARS_MAX))
+}
+
+/// A parser's error message, shortened and with control characters escaped.
+pub(crate) fn printable_message(message: &str) -> String {
+    printable_start(message, MESSAGE_CHARS_MAX)
+}
+
+fn printable_start(text: &str, chars_max: usize) -> String {
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}…", printable(&text[..end])),
+        None => printable(text),
     }
 }
 

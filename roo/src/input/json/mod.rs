@@ -1,14 +1,13 @@
-//! JSON that people write: decoded as text, checked against limits, with errors that name the place and the fix.
+//! JSON that people write: decoded as text, checked against limits, with errors that name the field and the line.
 
 mod duration;
-mod message;
 mod token;
 
 use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
-use super::{quote, text};
+use super::{printable_message, quote, text};
 pub(crate) use duration::JsonDuration;
 use token::{Kind, Token, Tokens};
 
@@ -38,7 +37,7 @@ pub(crate) fn parse_large<T: DeserializeOwned>(bytes: &[u8], values_max: usize) 
 /// YAML with the same lines, if `text` is a JSON object or array, perhaps with comments and trailing commas.
 pub(crate) fn as_yaml(text: &str) -> Option<String> {
     let first = Tokens::new(text).find(|token| !matches!(token.kind, Kind::Comment))?;
-    let plain = matches!(first.kind, Kind::Open(_)).then(|| without_comments(text))?;
+    let plain = matches!(first.kind, Kind::Open).then(|| without_comments(text))?;
     serde_json::from_str::<serde::de::IgnoredAny>(&plain).ok()?;
     let mut yaml = String::with_capacity(plain.len());
     let mut end = 0;
@@ -64,31 +63,55 @@ pub(crate) fn parse_with_comments<T: DeserializeOwned>(bytes: &[u8]) -> Result<T
     Ok(parsed)
 }
 
-/// Rewords the message of a serde format other than JSON, such as a query string.
-pub(crate) fn reword(serde_message: &str) -> String {
-    message::data(serde_message)
-}
-
 fn decode(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, JsonError> {
     text::decode(bytes).map_err(|error| JsonError(error.to_string()))
 }
 
 fn parse_text<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T, JsonError> {
+    if text.trim().is_empty() {
+        return Err(JsonError("the document is empty; expected JSON".to_owned()));
+    }
     check_limits(text, values_max)?;
-    serde_json::from_str(text).map_err(|error| JsonError(message::explain(&error, text)))
+
+    let mut deserializer = serde_json::Deserializer::from_str(text);
+    let parsed = serde_path_to_error::deserialize(&mut deserializer)
+        .map_err(|error| explain(error.inner(), Some(error.path())))?;
+    deserializer.end().map_err(|error| explain(&error, None))?;
+    Ok(parsed)
+}
+
+/// For example: `` `steps[0]`: missing field `kind` (line 3, column 5) ``.
+fn explain(error: &serde_json::Error, path: Option<&serde_path_to_error::Path>) -> JsonError {
+    // The message may be shortened, so the position is taken out of it and appended.
+    let full = error.to_string();
+    let message = printable_message(full.rsplit_once(" at line ").map_or(&full, |(message, _)| message));
+    let place = format!("line {}, column {}", error.line(), error.column());
+
+    JsonError(match path.filter(|path| path.iter().next().is_some()) {
+        _ if !error.is_data() => format!("invalid JSON: {message} ({place})"),
+        Some(path) => format!("{}: {message} ({place})", quote(&path.to_string())),
+        None => format!("{message} ({place})"),
+    })
+}
+
+/// `line 2, column 7` for a byte offset.
+fn position(text: &str, offset: usize) -> String {
+    let before = &text[..offset];
+    let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+    format!("line {}, column {column}", before.split('\n').count())
 }
 
 fn check_limits(text: &str, values_max: usize) -> Result<(), JsonError> {
     let (mut depth, mut values) = (0_usize, 0_usize);
     for token in Tokens::new(text) {
         match token.kind {
-            Kind::Open(_) => (depth, values) = (depth + 1, values + 1),
+            Kind::Open => (depth, values) = (depth + 1, values + 1),
             Kind::Close => depth = depth.saturating_sub(1),
             Kind::String | Kind::Word => values += 1,
             Kind::Comma | Kind::Colon | Kind::Comment => {}
         }
         if depth > DEPTH_MAX {
-            let place = message::position(text, token.span.start);
+            let place = position(text, token.span.start);
             return Err(JsonError(format!(
                 "arrays and objects are nested more than {DEPTH_MAX} levels deep ({place})"
             )));
@@ -124,14 +147,14 @@ fn refuse_repeated_keys(text: &str) -> Result<(), JsonError> {
     let (mut open, mut last_string) = (Vec::<BTreeSet<&str>>::new(), 0..0);
     for token in Tokens::new(text) {
         match token.kind {
-            Kind::Open(_) => open.push(BTreeSet::new()),
+            Kind::Open => open.push(BTreeSet::new()),
             Kind::Close => drop(open.pop()),
             Kind::String => last_string = token.span,
             Kind::Colon => {
                 let key = text[last_string.clone()].trim_matches('"');
                 // Keys such as "//" and "_comment" stand in for comments.
                 if !is_comment_key(key) && open.last_mut().is_some_and(|keys| !keys.insert(key)) {
-                    let place = message::position(text, last_string.start);
+                    let place = position(text, last_string.start);
                     return Err(JsonError(format!("the key {} appears twice ({place}); remove one", quote(key))));
                 }
             }
@@ -181,32 +204,23 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_place_and_the_fix() {
+    fn errors_name_the_field_and_the_line() {
         for (text, expected) in [
             (" ", "the document is empty"),
-            (r#"{"name": 1.3}"#, "`name`: expected a string, found the number 1.3; write \"1.3\" in quotes (line 1"),
+            ("{\n\"name\": 1.3}", "`name`: invalid type: floating point `1.3`, expected a string (line 2, "),
+            (r#"{"count": "3"}"#, r#"`count`: invalid type: string "3""#),
+            (r#"{"steps": [{"kind": "get"}, 7]}"#, "`steps[1]`: invalid type: integer `7`"),
+            (r#"{"steps": [{}]}"#, "`steps[0]`: missing field `kind` (line 1, "),
             (
-                r#"{"count": "3"}"#,
-                "`count`: expected a whole number from 0 to 255, found the string `3`; remove the quotes",
+                r#"{"steps": [{"kind": "delet"}]}"#,
+                "`steps[0].kind`: unknown variant `delet`, expected `get` or `delete`",
             ),
-            (r#"{"count": -1}"#, "expected a whole number from 0 to 255, found the number -1"),
-            (r#"{"steps": {}}"#, "`steps`: expected an array, found an object"),
-            (r#"{"steps": [{"kind": "get"}, 7]}"#, "`steps[1]`: expected an object, found the number 7"),
-            (r#"{"steps": [{}]}"#, "`steps[0]`: the field `kind` is missing"),
-            (r#"{"steps": [{"kind": "delet"}]}"#, "`steps[0].kind`: unknown value `delet`; did you mean `delete`?"),
-            (r#"{"nmae": 1}"#, "unknown field `nmae`; did you mean `name`?"),
-            (r#"{"\u001b[31mred": 1}"#, r"unknown field `\u{1b}[31mred`; use one of `name`, `count`, `steps`"),
-            (r#"{"count": 1, "count": 2}"#, "the field `count` appears twice"),
-            ("[]x", "unexpected `x` after the end"),
-            ("{\n // note\n}", "JSON has no comments; remove it (line 2, column 2)"),
-            (r#"{"count": 1,}"#, "remove the comma"),
-            ("{'name': 1}", "double quotes"),
-            ("{“name”: 1}", "straight double quotes"),
-            ("{name: 1}", "put `name` in double quotes"),
-            (r#"{"name": shop}"#, "put `shop` in double quotes"),
-            (r#"{"name": "a" "count": 1}"#, "a comma is missing"),
-            (r#"{"name": "C:\data"}"#, "backslash"),
-            (r#"{"name": "a"#, "ends too early"),
+            (r#"{"\u001b[31mred": 1}"#, r"unknown field `\u{1b}[31mred`, expected one of `name`, `count`, `steps`"),
+            (r#"{"count": 1, "count": 2}"#, "duplicate field `count`"),
+            ("{}x", "invalid JSON: trailing characters (line 1, column 3)"),
+            ("{\n // note\n}", "invalid JSON: key must be a string (line 2, column 2)"),
+            (r#"{"count": 1,}"#, "invalid JSON: trailing comma"),
+            (r#"{"name": "a"#, "invalid JSON: EOF while parsing a string"),
         ] {
             let error = parse::<Sample>(text.as_bytes()).expect_err(text).to_string();
             assert!(error.contains(expected), "{text}: {error}");
@@ -218,7 +232,7 @@ mod tests {
         let long = "x".repeat(100_000);
         for text in [json!({ "count": long }), json!({ long.clone(): 1 }), json!({ "steps": [{ "kind": long }] })] {
             let error = parse::<Sample>(text.to_string().as_bytes()).expect_err("refused").to_string();
-            assert!(error.len() < 1000, "{}", error.len());
+            assert!(error.len() < 1000 && error.contains("(line 1, "), "{error:.2000}");
         }
     }
 

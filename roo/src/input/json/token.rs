@@ -1,11 +1,11 @@
-//! A JSON tokenizer that allocates nothing and accepts any text, for checks before parsing and for error messages.
+//! A JSON tokenizer that allocates nothing and accepts any text, for the limits, repeated keys and comments.
 
 use std::ops::Range;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// `{` or `[`.
-    Open(u8),
+    Open,
     Close,
     Comma,
     Colon,
@@ -41,7 +41,7 @@ impl Iterator for Tokens<'_> {
         let until = |ends: fn(&u8) -> bool| rest.iter().position(ends).unwrap_or(rest.len());
         let (kind, length) = match rest {
             [] => return None,
-            [bracket @ (b'{' | b'['), ..] => (Kind::Open(*bracket), 1),
+            [b'{' | b'[', ..] => (Kind::Open, 1),
             [b'}' | b']', ..] => (Kind::Close, 1),
             [b',', ..] => (Kind::Comma, 1),
             [b':', ..] => (Kind::Colon, 1),

@@ -224,8 +224,8 @@ impl KeySet {
         struct Listing {
             keys: Vec<Value>,
         }
-        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-        let listing: Listing = serde_json::from_slice(body).map_err(|error| format!("not a key set: {error}"))?;
+        let text = roo_util::text::decode(body).map_err(|error| format!("not a key set: {error}"))?;
+        let listing: Listing = serde_json::from_str(&text).map_err(|error| format!("not a key set: {error}"))?;
         let mut set = KeySet { keys: Vec::new(), skipped: Vec::new(), fetched: Instant::now() };
         for value in listing.keys {
             let kid = format!("{:.100}", value["kid"].as_str().unwrap_or_default());

@@ -21,6 +21,7 @@ use crate::features::discovery::latency;
 use crate::features::discovery::model::{self as services, Registration, Service, ServiceList, StateChange};
 use crate::features::discovery::registrar::Registered;
 use crate::input::json::{self, JsonDuration};
+use crate::input::printable_message;
 use crate::model::{Written, name_of};
 use crate::store::keys;
 
@@ -236,7 +237,7 @@ fn not_stored(catalog: &Catalog, service: &ServiceName, id: &InstanceId) -> ApiE
 }
 
 fn bad_path(rejection: &PathRejection) -> ApiError {
-    bad_instance(json::reword(rejection.body_text().trim_start_matches("Invalid URL: ")))
+    bad_instance(printable_message(rejection.body_text().trim_start_matches("Invalid URL: ")))
 }
 
 fn bad_instance(fault: impl Into<String>) -> ApiError {

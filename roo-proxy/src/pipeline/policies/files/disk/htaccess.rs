@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
+use roo_util::text::decode_lossy;
 use rustix::fs::{Mode, OFlags};
 use tokio::time::Instant;
 
@@ -77,7 +78,7 @@ async fn load(directory: &str) -> Result<Access, DiskError> {
 }
 
 /// `None` if the file is missing, too long, or not readable for Roo. It blocks.
-fn read(file: &Path) -> Result<Option<String>, DiskError> {
+fn read(file: &Path) -> Result<Option<Vec<u8>>, DiskError> {
     if !file.metadata().is_ok_and(|it| it.is_file() && it.len() <= BYTES_MAX) {
         return Ok(None);
     }
@@ -89,16 +90,16 @@ fn read(file: &Path) -> Result<Option<String>, DiskError> {
 
     let mut bytes = Vec::new();
     opened.take(BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(Some(bytes))
 }
 
-fn access_in(htaccess: &str) -> Access {
+fn access_in(htaccess: &[u8]) -> Access {
     let mut denies = false;
     let mut has_exception = false;
     // For each open section, whether it applies to all requests.
     let mut sections = Vec::<bool>::new();
 
-    for line in htaccess.trim_start_matches('\u{feff}').to_ascii_lowercase().lines() {
+    for line in decode_lossy(htaccess).to_ascii_lowercase().lines() {
         let words: Vec<_> = line.split([' ', '\t', '"', '>']).filter(|word| !word.is_empty()).collect();
         match words[..] {
             ["deny", "from", "all"] | ["require", "all", "denied"] => denies |= !sections.contains(&false),
@@ -132,7 +133,7 @@ mod tests {
             ("Require all denied\nRequire ip 192.0.2.1", Access::Inherited),
             ("Require all denied\n<Files a.css>\nRequire all granted\n</Files>", Access::Granted),
         ] {
-            assert_eq!(access_in(htaccess), access, "{htaccess}");
+            assert_eq!(access_in(htaccess.as_bytes()), access, "{htaccess}");
         }
     }
 }

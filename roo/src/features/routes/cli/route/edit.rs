@@ -80,7 +80,7 @@ impl Edit {
             Ok(list @ Value::Array(_)) if field.kind() == Kind::MultiMap => list,
             _ if is_text => json!(text),
             Ok(value @ (Value::Array(_) | Value::Object(_) | Value::Bool(_))) => value,
-            Err(error) if looks_like_json => return Err(format!("invalid JSON: {error}")),
+            Err(error) if looks_like_json => return Err(error.to_string()),
             _ => json!(text),
         };
         if key.is_none() {
