@@ -6,6 +6,7 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde_json::{Map, Value};
 
 use crate::RouteError;
+use crate::parse::shortened;
 
 /// Without its revocation lists.
 const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
@@ -17,13 +18,19 @@ pub(crate) fn text(bytes: &[u8]) -> Result<&str, RouteError> {
     if bytes.len() > DOCUMENT_BYTES_MAX {
         check_long(bytes)?;
     }
-    Ok(std::str::from_utf8(bytes).map_err(|_| RouteError::NotText)?.trim_start_matches('\u{feff}').trim())
+    std::str::from_utf8(bytes).map(trimmed).map_err(|_| RouteError::NotText)
+}
+
+/// `text` without a leading byte order mark and surrounding white space. The store does not decode its values, so a route
+/// keeps the mark of the file that it came from. So does a key or a user that a script has copied from a file.
+pub(crate) fn trimmed(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim()
 }
 
 /// The JSON of a value that may be invalid or too long; null if there is none.
 pub(crate) fn salvaged(bytes: &[u8]) -> Value {
     let text = std::str::from_utf8(bytes).unwrap_or_default();
-    parse(text.trim_start_matches('\u{feff}').trim()).unwrap_or_default()
+    parse(trimmed(text)).unwrap_or_default()
 }
 
 fn check_long(bytes: &[u8]) -> Result<(), RouteError> {
@@ -49,7 +56,7 @@ fn check_long(bytes: &[u8]) -> Result<(), RouteError> {
 pub(crate) fn parse(text: &str) -> Result<Value, RouteError> {
     match serde_json::from_str(text) {
         Ok(Unique(value)) => Ok(value),
-        Err(error) => Err(RouteError::Document { fault: syntax(text, &error) }),
+        Err(error) => Err(RouteError::Document { fault: format!("invalid JSON: {error}") }),
     }
 }
 
@@ -66,34 +73,6 @@ pub(crate) fn check_is_url(text: &str) -> Result<(), RouteError> {
         return Err(RouteError::Document { fault: fault.to_owned() });
     }
     Ok(())
-}
-
-/// The explanation for the `error` that parsing `text` gave.
-fn syntax(text: &str, error: &serde_json::Error) -> String {
-    if error.is_data() {
-        return format!(
-            "a field is given twice, near line {}, column {}: keep one of them",
-            error.line(),
-            error.column()
-        );
-    }
-    if error.is_eof() {
-        return "the JSON ends too early: a closing quote, ] or } is missing".into();
-    }
-    let (line, column) = (error.line(), error.column());
-    let found = text.lines().nth(line.saturating_sub(1)).and_then(|line| line.as_bytes().get(column.checked_sub(1)?));
-    let library = error.to_string();
-    let advice = match found {
-        _ if library.starts_with("recursion") => "it is nested too deeply; remove the extra brackets",
-        _ if library.starts_with("trailing comma") => "remove the comma before the closing bracket",
-        _ if library.starts_with("trailing") => "remove the text after the closing }",
-        _ if library.starts_with("control") => r"write a line break or tab inside a string as \n or \t",
-        _ if library.contains("escape") => r"write a backslash inside a string as \\",
-        Some(b'/' | b'#') => "JSON has no comments",
-        Some(b'"') => "a comma or colon is missing",
-        _ => "check the commas and brackets, and put names and text in straight double quotes",
-    };
-    format!("invalid JSON at line {line}, column {column}: {advice}")
 }
 
 struct Unique(Value);
@@ -147,10 +126,11 @@ impl<'de> Visitor<'de> for UniqueVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
-        while let Some((name, Unique(value))) = access.next_entry()? {
-            if object.insert(name, value).is_some() {
-                return Err(A::Error::custom("duplicate field"));
+        while let Some((name, Unique(value))) = access.next_entry::<String, _>()? {
+            if object.contains_key(&name) {
+                return Err(A::Error::custom(format!("the field {:?} is given twice", shortened(&name))));
             }
+            object.insert(name, value);
         }
         Ok(object.into())
     }
@@ -165,15 +145,15 @@ mod tests {
     fn errors_name_the_place_and_the_fix() {
         let deep = format!(r#"{{"to":{}}}"#, "[".repeat(30_000));
         for (text, expected) in [
-            (r#"{"to":"http://a",}"#, "line 1, column 18: remove the comma"),
-            ("{\n  // shop\n  \"to\":\"http://a\"}", "line 2, column 3: JSON has no comments"),
-            ("{'to':'http://a'}", "straight double quotes"),
-            (r#"{"to":"http://a" "source":"x"}"#, "a comma or colon is missing"),
-            (r#"{"to":"http://a"} x"#, "remove the text after"),
-            ("{\"to\":\"http://a\",\"tls\":{\"ca\":\"a\nb\"}}", r"as \n"),
-            (r#"{"to":"http://a""#, "ends too early"),
-            (&deep, "nested too deeply"),
-            (r#"{"to":"http://a","to":"http://b"}"#, "given twice"),
+            (r#"{"to":"http://a",}"#, "invalid JSON: trailing comma at line 1 column 18"),
+            ("{\n  // shop\n  \"to\":\"http://a\"}", "key must be a string at line 2 column 3"),
+            ("{'to':'http://a'}", "key must be a string"),
+            (r#"{"to":"http://a" "source":"x"}"#, "expected `,` or `}`"),
+            (r#"{"to":"http://a"} x"#, "trailing characters"),
+            ("{\"to\":\"http://a\",\"tls\":{\"ca\":\"a\nb\"}}", "control character"),
+            (r#"{"to":"http://a""#, "EOF while parsing"),
+            (&deep, "recursion limit exceeded"),
+            (r#"{"to":"http://a","to":"http://b"}"#, r#"the field "to" is given twice at line 1"#),
             (r#"{"source":"x"}"#, r#""to" is missing"#),
             (r#"{"to":[{"weight":1}]}"#, r#""to[0].url" is missing"#),
             (r#"{"to":["http://a",{"url":"http://b","weight":"5"}]}"#, r#"to[1].weight is "5": write a whole number"#),

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use super::Secret;
 use crate::Defaulted;
 use crate::input::{Input, Result};
+use crate::json::trimmed;
 use crate::parse::shortened;
 use crate::parsed::Parsed;
 use crate::view::View;
@@ -51,7 +52,7 @@ pub(crate) fn read_users(input: &Input<'_>) -> Result<Parsed> {
 }
 
 fn user(input: &Input<'_>) -> Result<BasicUser> {
-    let line = input.value.as_str().unwrap_or_default().trim_start_matches('\u{feff}').trim();
+    let line = trimmed(input.value.as_str().unwrap_or_default());
     let Some((name, rest)) = line.split_once(':').filter(|(name, _)| !name.is_empty()) else {
         return Err(input.fault("is not user:hash: use the output of `htpasswd -nB USER`"));
     };

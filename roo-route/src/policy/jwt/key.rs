@@ -4,13 +4,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
 
+use crate::json::trimmed;
+
 /// Reads a public key in PEM, or a shared secret.
 ///
 /// # Errors
 ///
 /// What is wrong and the fix, without the key.
 pub fn decoding_key(text: &str) -> Result<DecodingKey, &'static str> {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = trimmed(text);
     // Whatever looks like a public key must never become a secret, or anybody could sign tokens.
     if text.contains("-----") || text.starts_with('{') {
         public_key(text)
