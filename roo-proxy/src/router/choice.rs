@@ -1,5 +1,6 @@
 //! One step of the look-up: a rule, or several that share their requests by weight.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use roo_route::policy::{Exceptions, Match, Settings};
 use roo_route::{Access, PathPrefix, Route, RuleKey};
 
-use super::Entry;
 use super::conditions::{self, MatchInput, Mismatch, PathComparison};
 use super::exceptions::Lifted;
 use super::rules::Rule;
 use super::spelling::{below, decoded_and_cleaned, folded};
+use super::{Entry, visits};
 use crate::message::cookie::cookie;
 use crate::upstream::balance::{Ring, Share};
 
@@ -72,28 +73,45 @@ impl Member {
 /// Whether two rules share their requests by weight: HTTP rules with the same origin, prefix and conditions, each of which
 /// has a weight or is the plain rule.
 pub fn shares_requests(a: (&RuleKey, &Route), b: (&RuleKey, &Route)) -> bool {
-    let may_share = |(key, route): (&RuleKey, &Route)| {
-        key.transport.is_none() && (key.name.is_none() || route.settings().weight.is_some())
-    };
-    may_share(a)
-        && may_share(b)
+    may_share(a.0, a.1)
+        && may_share(b.0, b.1)
         && (&a.0.origin, &a.0.path, &a.1.settings().matching) == (&b.0.origin, &b.0.path, &b.1.settings().matching)
+}
+
+fn may_share(key: &RuleKey, route: &Route) -> bool {
+    key.transport.is_none() && (key.name.is_none() || route.settings().weight.is_some())
+}
+
+/// The rules of one prefix, grouped by [`shares_requests`]. `rules` is sorted by key.
+fn sharing_groups(rules: &[Rule]) -> Vec<Vec<&Rule>> {
+    let mut groups: Vec<Vec<&Rule>> = Vec::new();
+    // Equal conditions have equal starts, so a rule is compared with few groups.
+    let mut by_starts = HashMap::<_, Vec<usize>>::new();
+
+    // The plain rule comes last, to join a group without a weight of its own.
+    let (plain, named) = rules.split_at(usize::from(rules[0].key().name.is_none()));
+    for rule in named.iter().chain(plain) {
+        if may_share(rule.key(), &rule.entry.route) {
+            let similar = by_starts.entry(rule.settings().matching.as_ref().map(Match::path_starts)).or_default();
+            let shares = |other: &Rule| {
+                visits::count();
+                shares_requests((rule.key(), &rule.entry.route), (other.key(), &other.entry.route))
+            };
+            if let Some(group) = similar.iter().copied().find(|group| shares(groups[*group][0])) {
+                groups[group].push(rule);
+                continue;
+            }
+            similar.push(groups.len());
+        }
+        groups.push(vec![rule]);
+    }
+    groups
 }
 
 impl Choice {
     /// The choices of one prefix, in the order in which they are tried. `rules` is sorted by key.
     pub(super) fn of_prefix(rules: &[Rule]) -> Vec<Choice> {
-        let mut groups: Vec<Vec<&Rule>> = Vec::new();
-        // The plain rule comes last, to join a group without a weight of its own.
-        let (plain, named) = rules.split_at(usize::from(rules[0].key().name.is_none()));
-        for rule in named.iter().chain(plain) {
-            let shares =
-                |other: &Rule| shares_requests((rule.key(), &rule.entry.route), (other.key(), &other.entry.route));
-            match groups.iter_mut().find(|group| shares(group[0])) {
-                Some(group) => group.push(rule),
-                None => groups.push(vec![rule]),
-            }
-        }
+        let mut groups = sharing_groups(rules);
         groups.sort_by_key(|group| {
             let Settings { matching, weight, closed, .. } = group[0].settings();
             let priority = group.iter().map(|rule| rule.settings().priority).max();
@@ -176,6 +194,11 @@ impl Choice {
         self.members[0].entry.route.settings.as_ref()?.matching.as_ref()
     }
 
+    /// See [`Match::path_starts`]. They say nothing about the prefix.
+    pub(super) fn path_starts(&self) -> Vec<String> {
+        self.conditions().map_or_else(|| vec![String::new()], Match::path_starts)
+    }
+
     /// Tests the conditions, but not the prefix.
     #[inline]
     pub(super) fn test<'a>(
@@ -184,6 +207,7 @@ impl Choice {
         path: &str,
         compare: PathComparison,
     ) -> Result<(), Mismatch<'a>> {
+        visits::count();
         let Some(conditions) = self.conditions() else { return Ok(()) };
         let tested = conditions::test(conditions, facts, path, compare);
 

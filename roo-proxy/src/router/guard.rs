@@ -9,6 +9,8 @@
 //! The tests in `tests/behaviour` send each example; `paths/guard_examples.rs` has those that no other test sends.
 
 mod except;
+#[cfg(test)]
+mod plain_test;
 mod scope;
 
 use roo_route::{Access, Destination};
@@ -19,6 +21,7 @@ use super::conditions::{MatchInput, PathComparison, tests_path};
 use super::index::Index;
 use super::rewrite::{public_path, rewritten};
 use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
+use super::upstream_guard::Forwarded;
 
 /// How another path leads to the resource of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -154,7 +157,7 @@ impl GuardCheck<'_> {
     /// - Admitted: `/a%2Fold`.
     fn by_cleaning(&self) -> Option<usize> {
         let GuardCheck { index, facts, .. } = self;
-        if facts.target.is_regular() || !index.choices.iter().any(|choice| choice.replies) {
+        if facts.target.is_regular() || !index.has_replies {
             return None;
         }
 
@@ -206,12 +209,10 @@ impl GuardCheck<'_> {
         changed: Option<TargetScan<'_>>,
         counts: &dyn Fn(&Choice) -> bool,
     ) -> Option<usize> {
-        let mut areas = self.index.areas_of(self.entry).iter().filter(|area| self.to_standby || !area.is_for_standby);
-        let entered = areas.find(|area| {
-            let other = &self.index.choices[area.restricted];
-            area.is_entered(other, facts, changed) && self.avoids(AliasKind::Upstream, other, None) && counts(other)
-        });
-        entered.map(|area| area.restricted).or_else(|| self.by_rewrite(changed?, counts))
+        let is_avoided = |other: &Choice| self.avoids(AliasKind::Upstream, other, None) && counts(other);
+        let request = Forwarded { entry: self.entry, facts, changed, to_standby: self.to_standby };
+        let entered = self.index.upstream_guards.entered(&self.index.choices, &request, &is_avoided);
+        entered.or_else(|| self.by_rewrite(changed?, counts))
     }
 
     /// A rewritten path has the guards of that path below each part of the rule's prefix that the rule removes.
@@ -288,7 +289,7 @@ impl GuardCheck<'_> {
     fn is_served_by(&self, choice: &Choice, facts: &MatchInput<'_>, test: &dyn Fn(&Entry) -> bool) -> bool {
         let serves = |choice: &Choice| !choice.denies && choice.members.iter().any(Member::has_upstream);
         let holds = |choice: &Choice| choice.members.iter().any(|member| test(&member.entry));
-        let hidden = || self.index.choices.iter().find(|other| serves(other) && other.miss(facts).is_none());
+        let hidden = || self.index.find_where(facts, serves).map(|place| &self.index.choices[place]);
         holds(choice) || !serves(choice) && hidden().is_some_and(holds)
     }
 
@@ -305,7 +306,6 @@ impl GuardCheck<'_> {
             return self.index.find(facts).filter(|at| avoids(&choices[*at]));
         }
 
-        let first = choices.iter().position(|other| self.avoids(via, other, None))?;
         let mut found = None;
         let is_ambiguous = any_reading(facts.target.path, |path| {
             found = self.index.first_possible(path, facts, |other| {
@@ -315,7 +315,10 @@ impl GuardCheck<'_> {
             });
             found.is_some()
         });
-        is_ambiguous.then(|| found.unwrap_or(first))
+        if !is_ambiguous {
+            return None;
+        }
+        found.or_else(|| choices.iter().position(|other| self.avoids(via, other, None)))
     }
 
     /// Whether the request's rule and `other` have the same files, or else share a destination.
@@ -342,8 +345,9 @@ impl Index {
     fn first_possible(&self, path: &str, facts: &MatchInput<'_>, test: impl Fn(&Choice) -> bool) -> Option<usize> {
         let folded_path = (!TargetScan::new(path).is_folded()).then(|| folded(path));
         let folded_path = folded_path.as_deref().unwrap_or(path);
-        let candidates =
-            self.choices.iter().enumerate().filter(|(_, choice)| below(folded_path, &choice.folded_prefix).is_some());
+        let places = self.by_folded_path.candidates(folded_path, 0..self.choices.len());
+        let candidates = places.map(|place| (place, &self.choices[place]));
+        let candidates = candidates.filter(|(_, choice)| below(folded_path, &choice.folded_prefix).is_some());
 
         let mut matched: Option<&Choice> = None;
         for (place, choice) in candidates {

@@ -1,4 +1,7 @@
 //! Finds the rule for a request among the rules of one origin.
+//!
+//! A request tests only the rules that its path may match, by their prefixes and by the literal starts of their conditions.
+//! A condition without such a start, such as `\.php$` or a header, is tested for each path below its rule's prefix.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -13,8 +16,9 @@ use super::guard::GuardCheck;
 use super::log_once::LogOnce;
 use super::rewrite::rewritten;
 use super::rules::Rule;
-use super::spelling::{TargetScan, cleaned};
-use super::upstream_guard::{self, UpstreamGuard};
+use super::spelling::{TargetScan, cleaned, prefixes};
+use super::start_index::StartIndex;
+use super::upstream_guard::UpstreamGuards;
 use crate::map::Map;
 use crate::message::failure::{Failure, Refusal};
 
@@ -43,6 +47,9 @@ pub(crate) const NOT_UNDERSTOOD: Refusal = Refusal {
     message: "the route is closed because its configuration is not valid",
 };
 
+/// So few choices of one prefix are tested sooner than they are looked up.
+const SCANNED_MAX: usize = 2;
+
 pub(crate) struct Index {
     /// In the order in which they are tried: the longest prefix first.
     pub(crate) choices: Vec<Choice>,
@@ -50,11 +57,18 @@ pub(crate) struct Index {
     prefixes: Map<Box<str>, Range<usize>>,
     root: Range<usize>,
     prefix_bytes_max: usize,
-    /// By the key of each rule that has any.
-    guards: Map<Arc<str>, Vec<UpstreamGuard>>,
+    /// The choices by the starts of their conditions.
+    by_conditions: StartIndex,
+    /// The choices by the start of each folded path that they may take, for some upstream.
+    pub(super) by_folded_path: StartIndex,
+    /// The place of each rule's choice, by the rule's key.
+    places: Map<Arc<str>, usize>,
+    pub(super) upstream_guards: UpstreamGuards,
     spelling: SpellingCheck,
     /// Whether any rule has a fixed error.
     pub(super) hides_paths: bool,
+    /// Whether any rule has a redirect or a fixed response.
+    pub(super) has_replies: bool,
     hidden_path_log: LogOnce,
 }
 
@@ -92,14 +106,32 @@ impl Index {
             prefixes.insert(rules[0].key().path.without_final_slash().into(), start..choices.len());
         }
 
+        let mut by_conditions = Vec::new();
+        let mut by_folded_path = Vec::new();
+        let mut places = Map::default();
+        for (place, choice) in choices.iter().enumerate() {
+            for start in choice.path_starts() {
+                // A path has both the start and the prefix, and the longer one says more.
+                let is_longer = start.len() > choice.folded_prefix.len();
+                let longer = if is_longer { start.clone() } else { format!("{}/", choice.folded_prefix) };
+                by_folded_path.push((longer, place));
+                by_conditions.push((start, place));
+            }
+            places.extend(choice.members.iter().map(|member| (member.entry.origin.clone(), place)));
+        }
+
         let spelling = choices.iter().filter(|choice| choice.is_guarded()).map(SpellingCheck::of).max();
         Index {
             root: prefixes.remove("").unwrap_or_default(),
             prefix_bytes_max: prefixes.keys().map(|prefix| prefix.len()).max().unwrap_or_default(),
             prefixes,
-            guards: upstream_guard::guards(&choices),
+            by_conditions: StartIndex::new(by_conditions),
+            by_folded_path: StartIndex::new(by_folded_path),
+            places,
+            upstream_guards: UpstreamGuards::new(&choices),
             spelling: spelling.unwrap_or(SpellingCheck::None),
             hides_paths: choices.iter().any(|choice| choice.denies),
+            has_replies: choices.iter().any(|choice| choice.replies),
             hidden_path_log: LogOnce::default(),
             choices,
         }
@@ -143,7 +175,7 @@ impl Index {
         if !self.has_guards() {
             return false;
         }
-        let own = self.choices.iter().filter(|choice| choice.has_rule(entry)).flat_map(Choice::versions);
+        let own = self.places.get(&entry.origin).into_iter().flat_map(|place| self.choices[*place].versions());
         let mut members = own.filter(|version| version.lifted == entry.lifted).flat_map(|version| &version.members);
         let member = members.find(|member| member.entry.origin == entry.origin);
         member.is_some_and(|member| self.bypassed_by(member, facts, true).is_some())
@@ -194,15 +226,26 @@ impl Index {
     /// The place of the first choice that matches.
     #[inline]
     pub(crate) fn find(&self, facts: &MatchInput<'_>) -> Option<usize> {
+        self.find_where(facts, |_| true)
+    }
+
+    /// The place of the first choice that matches, among those that `counts`.
+    #[inline]
+    pub(super) fn find_where(&self, facts: &MatchInput<'_>, counts: impl Fn(&Choice) -> bool) -> Option<usize> {
         let path = facts.target.canonical();
         let cleaned = self.choices.first()?.cleaned_path(facts);
         let tested = cleaned.as_deref().unwrap_or(&path);
-        let first =
-            |places: &Range<usize>| places.clone().find(|place| self.choices[*place].takes(facts, tested).is_ok());
-        // A canonical path is ASCII, so it can be cut anywhere.
-        let ends = (2..=path.len().min(self.prefix_bytes_max)).rev();
-        let mut ends = ends.filter(|end| path.as_bytes().get(*end).is_none_or(|byte| *byte == b'/'));
-        ends.find_map(|end| first(self.prefixes.get(&path[..end])?)).or_else(|| first(&self.root))
+
+        let takes = |place: &usize| counts(&self.choices[*place]) && self.choices[*place].takes(facts, tested).is_ok();
+        let mut ranges = prefixes(&path, self.prefix_bytes_max).filter_map(|prefix| self.prefixes.get(prefix));
+        let first = |places: &Range<usize>| {
+            if places.len() <= SCANNED_MAX {
+                places.clone().find(takes)
+            } else {
+                self.by_conditions.candidates(tested, places.clone()).find(takes)
+            }
+        };
+        ranges.find_map(first).or_else(|| first(&self.root))
     }
 
     /// The choice whose guards the request could avoid by way of `own`.
@@ -218,7 +261,7 @@ impl Index {
         let Member { entry, access, .. } = member;
         let settings = entry.route.settings();
         let is_plain = facts.target.is_regular() && self.has_one_reading(&facts.target);
-        let maps_paths = !settings.rewrites.is_empty() || !self.areas_of(entry).is_empty();
+        let maps_paths = !settings.rewrites.is_empty() || self.upstream_guards.concern(entry);
         if is_plain && !maps_paths && !(self.hides_paths && settings.changes_path()) {
             return None;
         }
@@ -243,10 +286,5 @@ impl Index {
             SpellingCheck::NotFolded => target.is_folded(),
             SpellingCheck::All => false,
         }
-    }
-
-    /// The parts of a rule's upstream that other rules protect.
-    pub(super) fn areas_of(&self, entry: &Entry) -> &[UpstreamGuard] {
-        self.guards.get(&entry.origin).map_or(&[], Vec::as_slice)
     }
 }

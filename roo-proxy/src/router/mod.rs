@@ -33,9 +33,11 @@ mod probe;
 pub(crate) mod rewrite;
 pub(crate) mod rules;
 pub(crate) mod spelling;
+mod start_index;
 mod streams;
 pub(crate) mod target;
 mod upstream_guard;
+pub(crate) mod visits;
 mod warnings;
 
 use std::collections::BTreeMap;
@@ -177,5 +179,7 @@ impl fmt::Debug for RouteTable {
     }
 }
 
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 mod table_test;

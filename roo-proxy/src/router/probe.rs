@@ -35,7 +35,7 @@ impl RouteTable {
     }
 }
 
-fn get(path: &str) -> Request<'_> {
+pub(super) fn get(path: &str) -> Request<'_> {
     Request {
         method: "GET",
         version: Version::HTTP_11,

@@ -193,6 +193,14 @@ pub(crate) fn below<'a>(path: &'a str, prefix: &str) -> Option<&'a str> {
     path.strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// The prefixes that a canonical `path` is [`below`], apart from the empty one. The longest comes first.
+#[inline]
+pub(super) fn prefixes(path: &str, bytes_max: usize) -> impl Iterator<Item = &str> {
+    // A canonical path is ASCII, so it can be cut anywhere.
+    let ends = (2..=path.len().min(bytes_max)).rev();
+    ends.filter(move |end| path.as_bytes().get(*end).is_none_or(|byte| *byte == b'/')).map(move |end| &path[..end])
+}
+
 fn decode(mut path: &[u8], is_decoded: impl Fn(u8) -> bool) -> Vec<u8> {
     let mut decoded = Vec::with_capacity(path.len());
     while let Some((byte, is_escaped, rest)) = next_byte(path) {

@@ -25,6 +25,7 @@ pub(crate) mod matching;
 mod merge;
 pub(crate) mod named;
 pub(crate) mod oidc;
+mod path_starts;
 mod pattern;
 pub mod placeholders;
 mod queue;

@@ -20,6 +20,7 @@ struct Compiled {
     regex: Regex,
     cache_bytes: usize,
     ignoring_case: OnceLock<Option<Regex>>,
+    path_starts: OnceLock<Vec<String>>,
 }
 
 const TEXT_BYTES_MAX: usize = 1024;
@@ -84,6 +85,11 @@ impl Pattern {
         self.0.ignoring_case.get_or_init(compile).as_ref().is_none_or(|regex| regex.is_match(text))
     }
 
+    /// See [`Match::path_starts`](super::Match::path_starts).
+    pub(super) fn path_starts(&self) -> &[String] {
+        self.0.path_starts.get_or_init(|| super::path_starts::of_regex(self.as_str()))
+    }
+
     pub(crate) fn compile(input: &Input<'_>) -> Result<Pattern> {
         let text = input.text()?;
         if text.len() > TEXT_BYTES_MAX {
@@ -94,7 +100,12 @@ impl Pattern {
         input.budget.charge(input, cost)?;
         let cache_bytes = (4 * cost).min(2 << 20);
         match builder(text, cache_bytes).size_limit(COMPILED_BYTES_MAX).build() {
-            Ok(regex) => Ok(Pattern(Arc::new(Compiled { regex, cache_bytes, ignoring_case: OnceLock::new() }))),
+            Ok(regex) => Ok(Pattern(Arc::new(Compiled {
+                regex,
+                cache_bytes,
+                ignoring_case: OnceLock::new(),
+                path_starts: OnceLock::new(),
+            }))),
             Err(regex::Error::Syntax(report)) => {
                 let cause = report.lines().last().unwrap_or_default().trim_start_matches("error: ");
                 Err(input.error(format!("write a valid regular expression ({cause})")))

@@ -7,6 +7,7 @@ use roo_route::Access;
 use super::{AliasKind, GuardCheck};
 use crate::router::choice::{Choice, Member};
 use crate::router::upstream_guard::is_same_upstream;
+use crate::router::visits;
 
 /// When the guard of another rule applies to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,6 +46,7 @@ impl AliasKind {
 impl GuardCheck<'_> {
     /// Whether `written` has a guard that counts for such a path, and has no exception for it.
     pub(super) fn avoids(&self, via: AliasKind, written: &Choice, path: Option<&str>) -> bool {
+        visits::count();
         let other = written.version(|own| self.is_excepted(own, via, path));
         let [restriction, error, limit, reply] = via.guards();
 
