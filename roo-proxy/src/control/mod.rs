@@ -53,12 +53,15 @@ pub struct Control(pub(crate) Arc<Shared>);
 
 impl Control {
     /// Swaps the routes; the next request sees them. A route that is the same as before, under the same
-    /// origin, goes on where it was: its rotation does not start anew. Takes no time for a changed copy of the table
-    /// that is in force, else as long as there are routes.
+    /// origin, goes on where it was: its rotation does not start anew. For a changed copy of the table that is in force, the
+    /// time grows with the rules of the changed hosts. For any other table it grows with all routes.
     pub fn set_routes(&self, routes: RouteTable) {
         // Of two calls at the same time one may not see the other's table: that costs rotations their
         // place, nothing else.
         let routes = routes.renew(&self.0.routes.load());
+        let served = self.0.routes.load().version();
+        routes.build_indexes(served);
+
         self.0.wanted_ports.send_if_modified(|wanted| {
             let changed = wanted != routes.ports();
             wanted.clone_from(routes.ports());
@@ -181,4 +184,29 @@ pub struct Stats {
     pub routes: usize,
     /// Names in the current certificate snapshot.
     pub certificates: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::time::Duration;
+
+    use crate::{Config, Listeners, Proxy, RouteTable};
+
+    #[tokio::test]
+    async fn a_table_is_served_with_its_indexes() {
+        let any_port = "127.0.0.1:0".parse().unwrap();
+        let (proxy, _events) =
+            Proxy::start(Listeners::bind(any_port, any_port, 1).unwrap(), Config::default()).unwrap();
+
+        let mut table = RouteTable::default();
+        for key in ["a.test:http/api/", "a.test:http/shop/"] {
+            table.set_rule(&key.parse().unwrap(), "http://127.0.0.1:9".parse().unwrap());
+            proxy.control().set_routes(table.clone());
+
+            let served = proxy.control().0.routes.load().clone();
+            assert!(served.rules_of(&"a.test:http".parse().unwrap()).unwrap().has_index(), "{key}");
+        }
+        proxy.shutdown(Duration::ZERO).await;
+    }
 }

@@ -18,17 +18,23 @@ impl Control {
         after: &RouteTable,
         hosts: &[&HostPattern],
     ) -> Vec<RuleFinding> {
-        let found = self.openings(after, hosts).await;
+        let with_other_hosts = !after.protects_same(before, hosts);
+        let found = self.openings(after, hosts, with_other_hosts).await;
         if found.is_empty() {
             return Vec::new();
         }
 
-        let known = self.openings(before, hosts).await;
+        let known = self.openings(before, hosts, with_other_hosts).await;
         found.difference(&known).cloned().collect()
     }
 
-    async fn openings(&self, table: &RouteTable, hosts: &[&HostPattern]) -> BTreeSet<RuleFinding> {
-        let mut found = BTreeSet::from_iter(table.openings(hosts));
+    async fn openings(
+        &self,
+        table: &RouteTable,
+        hosts: &[&HostPattern],
+        with_other_hosts: bool,
+    ) -> BTreeSet<RuleFinding> {
+        let mut found = BTreeSet::from_iter(table.openings(hosts, with_other_hosts));
 
         let script_rules: Vec<_> = hosts.iter().flat_map(|host| table.public_script_rules(host)).collect();
         let check_scripts = async {

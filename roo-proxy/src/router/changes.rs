@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use roo_route::{HostName, HostPattern, Origin, Route, RuleKey, Scheme};
 
+use super::change_log::ChangeLog;
 use super::rules::{Changes, Rule, Rules};
 use super::{HostRoutes, RouteTable, port_of};
 use crate::map::{Shared, shared};
@@ -97,8 +98,11 @@ impl RouteTable {
     }
 
     fn replace_one(&mut self, origin: &Origin, rules: Option<Rules>) {
-        if let Some(before) = self.rules_of(origin).cloned() {
-            self.accel_directories.remove(&before);
+        let before = self.rules_of(origin).cloned();
+        self.log.record(&origin.host);
+        self.backends.replace(before.as_deref(), rules.as_ref());
+        if let Some(before) = &before {
+            self.accel_directories.remove(before);
         }
         if let Some(after) = &rules {
             self.accel_directories.add(after);
@@ -139,6 +143,8 @@ impl RouteTable {
         if self.lineage != previous.lineage {
             self.exact = renewed(&self.exact, &previous.exact);
             self.wildcard = renewed(&self.wildcard, &previous.wildcard);
+            // These are other entries than the log stands for.
+            self.log = ChangeLog::default();
         }
         self
     }

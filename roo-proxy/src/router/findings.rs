@@ -102,7 +102,6 @@ impl RouteTable {
 
     /// The HTTP origins, and the TCP and UDP rules, of one host or of all.
     pub(crate) fn origins_of<'a>(&'a self, host: Option<&'a HostPattern>) -> impl Iterator<Item = &'a Arc<Rules>> {
-        let streams = self.streams.rules().filter(move |rules| host.is_none_or(|host| rules.origin().host == *host));
-        self.hosts_matching(host).into_iter().flat_map(HostRoutes::origins).chain(streams)
+        self.hosts_matching(host).into_iter().flat_map(HostRoutes::origins).chain(self.streams.matching(host))
     }
 }

@@ -4,6 +4,7 @@ mod accel_directories;
 pub(crate) mod admitted_by;
 mod aliases;
 mod catch_all;
+mod change_log;
 mod changes;
 pub(crate) mod choice;
 pub(crate) mod client_counts;
@@ -52,9 +53,12 @@ use accel_directories::AccelDirectories;
 pub(crate) use accel_directories::DownloadPaths;
 pub use catch_all::CATCH_ALL_CERTIFICATE;
 pub(crate) use catch_all::catch_all_certificate;
+use change_log::ChangeLog;
+pub(crate) use change_log::TableVersion;
 pub(crate) use entry::Entry;
 pub use findings::{RuleFinding, RuleWarning};
 use host_routes::HostRoutes;
+use openings::BackendIndex;
 use policies::NamedPolicies;
 pub use policy_findings::PolicyFinding;
 use rules::Rules;
@@ -70,11 +74,13 @@ pub struct RouteTable {
     asking: Shared<HostPattern, Arc<Entry>>,
     /// The hosts with a rule that restricts access or asks for client certificates.
     protected_hosts: Shared<HostPattern, ()>,
+    backends: BackendIndex,
     accel_directories: AccelDirectories,
     policies: NamedPolicies,
     streams: streams::Streams,
     len: usize,
     ports: Arc<NamedPorts>,
+    log: ChangeLog,
     /// The same in all that came from one by changes; never reused.
     lineage: u64,
 }
@@ -93,11 +99,13 @@ impl RouteTable {
             aliases: shared(),
             asking: shared(),
             protected_hosts: shared(),
+            backends: BackendIndex::new(),
             accel_directories: AccelDirectories::default(),
             policies: NamedPolicies::new(),
             streams: streams::Streams::default(),
             len: 0,
             ports: Arc::default(),
+            log: ChangeLog::default(),
             lineage,
         };
         for (origin, route) in routes {
@@ -183,3 +191,5 @@ impl fmt::Debug for RouteTable {
 mod index_test;
 #[cfg(test)]
 mod table_test;
+#[cfg(test)]
+mod write_test;

@@ -13,7 +13,7 @@ use super::entry::Neighbours;
 use super::exceptions::Lifted;
 use super::index::Index;
 use super::policies::NamedPolicies;
-use super::{Entry, inheritance};
+use super::{Entry, inheritance, visits};
 
 /// New routes for rules of one origin. `None` removes the rule.
 pub(super) type Changes = BTreeMap<RuleKey, Option<Route>>;
@@ -23,7 +23,7 @@ pub(crate) struct Rules {
     /// Sorted by key, so the root rule is the first.
     list: Vec<Rule>,
     pub(super) restricts_access: bool,
-    /// Built by the first request that needs it.
+    /// Built before the table is served, if requests [need it](Rules::needs_index).
     index: OnceLock<Box<Index>>,
     accesses: OnceLock<Vec<[Access; 2]>>,
 }
@@ -162,6 +162,16 @@ impl Rules {
         (takes_all && rule.entry.derived.is_empty() && !rule.entry.redirects_to_https()).then_some(&rule.entry)
     }
 
+    /// A failover asks the index even about the only rule. TCP and UDP rules have no use for one.
+    pub(super) fn needs_index(&self) -> bool {
+        self.list[0].key().transport.is_none() && self.only().is_none_or(|entry| entry.standby.is_some())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_index(&self) -> bool {
+        self.index.get().is_some()
+    }
+
     #[inline]
     pub(crate) fn index(&self) -> &Index {
         self.index.get_or_init(|| Box::new(Index::new(&self.list)))
@@ -172,10 +182,11 @@ impl Rules {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Rule> {
-        self.list.iter()
+        self.list.iter().inspect(|_| visits::count())
     }
 
     pub(super) fn get(&self, key: &RuleKey) -> Option<&Rule> {
+        visits::count();
         let found =
             self.list.binary_search_by(|rule| (&rule.key().path, &rule.key().name).cmp(&(&key.path, &key.name)));
         found.ok().map(|at| &self.list[at])

@@ -30,6 +30,14 @@ impl Streams {
         self.ports.values().filter_map(|hosts| hosts.get(host))
     }
 
+    /// The rules of one host, or of all.
+    pub(super) fn matching<'a>(&'a self, host: Option<&'a HostPattern>) -> Vec<&'a Arc<Rules>> {
+        match host {
+            Some(host) => self.of_host(host).collect(),
+            None => self.rules().collect(),
+        }
+    }
+
     pub(super) fn has_host(&self, host: &HostPattern) -> bool {
         self.ports.values().any(|hosts| hosts.contains_key(host))
     }
@@ -71,6 +79,7 @@ impl RouteTable {
         let before = self.streams.get(key).cloned();
         self.len = self.len + usize::from(route.is_some()) - usize::from(before.is_some());
         let after = Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &[], &self.policies);
+        self.log.record(&key.origin.host);
         self.streams.replace(key, after);
     }
 
@@ -78,6 +87,7 @@ impl RouteTable {
         let users: Vec<_> = self.streams.rules().filter(|rules| is_affected(rules)).cloned().collect();
         for rules in users {
             let Some(key) = &rules.first().key else { continue };
+            self.log.record(&key.origin.host);
             self.streams.replace(key, Some(rules.merged_again(&[], &self.policies)));
         }
     }
@@ -124,7 +134,7 @@ impl RouteTable {
 
     /// The TCP rules, of one host or of all, that get no connections because of HTTPS.
     pub(super) fn stream_findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {
-        let keys = self.streams.rules().filter_map(|rules| rules.first().key.as_ref());
+        let keys = self.streams.matching(host).into_iter().filter_map(|rules| rules.first().key.as_ref());
         let warning = |key: &RuleKey| {
             let (Transport::Tcp, port) = key.stream_port()? else { return None };
             let (problem, fix) = if !self.is_https_port(port, &self.policies.https_ports) {
@@ -138,7 +148,7 @@ impl RouteTable {
             };
             Some(RuleFinding::new(key, problem, fix).outage())
         };
-        keys.filter(|key| host.is_none_or(|host| key.origin.host == *host)).filter_map(warning).collect()
+        keys.filter_map(warning).collect()
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub(super) mod check;
 mod grpc;
+mod tracked;
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -14,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::tracked::Tracked;
 use super::pick;
 use crate::router::Entry;
 use crate::telemetry::metrics;
@@ -33,35 +35,24 @@ type Tasks = HashMap<*const Instance, AbortOnDropHandle<()>>;
 pub(crate) async fn run(worker: Rc<Worker>) {
     let mut changes = worker.shared.routes_changed.subscribe();
     let (permits, mut tasks) = (Rc::new(Semaphore::new(CHECKS_MAX)), Tasks::new());
-    let mut entries = tracked(&worker);
+    let mut tracked = Tracked::default();
     loop {
-        tasks = update(&worker, &entries, &permits, tasks);
-        tokio::time::sleep(TICK).await;
-        if entries.is_empty() || changes.has_changed().unwrap_or_default() {
-            let _ = changes.changed().await;
-            // The former routes keep the states of their instances alive until the new groups have them.
-            let former = std::mem::replace(&mut entries, tracked(&worker));
-            entries.iter().for_each(|entry| pick::renew(&worker, entry));
-            drop(former);
+        tracked.follow(&worker.shared.routes.load(), |entry| pick::renew(&worker, entry));
+        loop {
+            tasks = update(&worker, &tracked, &permits, tasks);
+            tokio::time::sleep(TICK).await;
+            if tracked.is_empty() || changes.has_changed().unwrap_or_default() {
+                break;
+            }
         }
+        let _ = changes.changed().await;
     }
 }
 
-fn tracked(worker: &Worker) -> Vec<Arc<Entry>> {
-    worker
-        .shared
-        .routes
-        .load()
-        .entries_and_standbys()
-        .filter(|entry| entry.upstreams.tracks_health())
-        .cloned()
-        .collect()
-}
-
 /// Brings the groups up to date, and returns one task for each instance that is checked.
-fn update(worker: &Rc<Worker>, entries: &[Arc<Entry>], permits: &Rc<Semaphore>, mut former: Tasks) -> Tasks {
+fn update(worker: &Rc<Worker>, tracked: &Tracked, permits: &Rc<Semaphore>, mut former: Tasks) -> Tasks {
     let mut tasks = Tasks::new();
-    for entry in entries {
+    for entry in tracked.entries() {
         pick::renew(worker, entry);
         let group = entry.upstreams.group();
         let checked = group.iter().filter(|_| entry.health_check().is_some());

@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::probe::{Probes, Target};
 use super::{pick, route_check};
-use crate::router::Entry;
+use crate::router::{Entry, TableVersion};
 use crate::upstream::group::Member;
 use crate::upstream::health::Readiness;
 use crate::worker::Worker;
@@ -46,6 +46,8 @@ struct Attempts {
 
 struct Prober {
     worker: Rc<Worker>,
+    /// The table whose routes were last searched for tasks.
+    seen: TableVersion,
     /// The routes that may have an instance that is not ready, by their id.
     watched: HashMap<u64, Arc<Entry>>,
     attempts: HashMap<Target, Attempts>,
@@ -57,14 +59,24 @@ struct Prober {
 pub(crate) async fn run(worker: Rc<Worker>) {
     let mut changes = worker.shared.routes_changed.subscribe();
     let permits = [(); 2].map(|()| Rc::new(Semaphore::new(ATTEMPTS_MAX)));
-    let mut prober = Prober { worker: worker.clone(), watched: HashMap::new(), attempts: HashMap::new(), permits };
+    let mut prober = Prober {
+        worker: worker.clone(),
+        seen: TableVersion::default(),
+        watched: HashMap::new(),
+        attempts: HashMap::new(),
+        permits,
+    };
     let check_queue = Rc::new(route_check::StartQueue::default());
 
     let mut has_changed = true;
     loop {
         for request in worker.shared.probes.take() {
             match request {
-                ProbeRequest::Services => has_changed = true,
+                ProbeRequest::Services => {
+                    // Any route may have tasks now.
+                    prober.seen = TableVersion::default();
+                    has_changed = true;
+                }
                 ProbeRequest::Watch(key) => {
                     let entry = worker.shared.routes.load().entry(&key).filter(|entry| entry.may_connect()).cloned();
                     let standby = entry.as_ref().and_then(|entry| entry.standby.clone());
@@ -100,10 +112,10 @@ pub(crate) async fn run(worker: Rc<Worker>) {
 
 impl Prober {
     fn watch_tasks(&mut self) {
-        let (routes, services) = (self.worker.shared.routes.load(), self.worker.shared.services.load());
-        for entry in
-            routes.entries_and_standbys().filter(|entry| entry.upstreams.has_tasks(&services) && entry.may_probe())
-        {
+        let routes = self.worker.shared.routes.load();
+        let services = self.worker.shared.services.load();
+        let changed = routes.changed_entries(std::mem::replace(&mut self.seen, routes.version()));
+        for entry in changed.filter(|entry| entry.upstreams.has_tasks(&services) && entry.may_probe()) {
             entry.upstreams.readiness.has_prober.store(true, Relaxed);
             self.watched.insert(entry.id, entry.clone());
         }

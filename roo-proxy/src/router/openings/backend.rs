@@ -14,7 +14,17 @@ pub(super) enum Backend<'a> {
     Name(&'a str, u16),
 }
 
+/// A [`Backend`] that borrows nothing.
+pub(super) type BackendId = (String, u16);
+
 impl<'a> Backend<'a> {
+    pub(super) fn id(self) -> BackendId {
+        match self {
+            Self::Address(address, port) => (address.to_string(), port),
+            Self::Name(name, port) => (name.to_owned(), port),
+        }
+    }
+
     fn of(destination: &'a Destination) -> Self {
         let port = destination.port_or_default();
         match &destination.host {

@@ -3,21 +3,27 @@
 //! Each may be intended, and Roo cannot tell. So only the write that causes an opening warns of it.
 
 mod backend;
+mod backend_index;
 mod blocks;
 mod no_auth;
 mod second_names;
 
 use roo_route::{HostName, HostPattern};
 
+pub(super) use self::backend_index::BackendIndex;
 use super::inheritance::InheritanceEffect;
 use super::rules::{Rule, Rules};
 use super::warnings::forwards;
 use super::{RouteTable, RuleFinding};
 
 impl RouteTable {
-    /// The openings in which the rules of these hosts take part.
-    pub(crate) fn openings(&self, hosts: &[&HostPattern]) -> Vec<RuleFinding> {
+    /// The openings in which the rules of these hosts take part. Those of other hosts' rules count only `with_other_hosts`.
+    pub(crate) fn openings(&self, hosts: &[&HostPattern], with_other_hosts: bool) -> Vec<RuleFinding> {
         let mut found = self.second_names(hosts);
+        if with_other_hosts {
+            found.extend(self.second_names_on_other_hosts(hosts));
+        }
+
         for host in hosts {
             let Some(routes) = self.host(host) else { continue };
             found.extend(self.lifted_by_no_auth(host));

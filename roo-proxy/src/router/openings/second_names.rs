@@ -1,52 +1,79 @@
 //! Open rules that lead to the application of a protected rule, under another name, port or scheme.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use roo_route::{HostPattern, Scheme};
+use roo_route::{HostPattern, RuleKey, Scheme};
 
 use super::backend::{Backend, backends, share_backend};
+use super::backend_index::{BackendIndex, forwards_openly, is_open};
 use super::opening;
-use crate::router::conditions::client_lists;
 use crate::router::overlap::is_within;
 use crate::router::rules::Rule;
-use crate::router::warnings::forwards;
 use crate::router::{HostRoutes, RouteTable, RuleFinding};
 
 const FIX: &str = "give it the same protection, or replace it with `roo domain add NAME --route HOST`, which shares \
                    all settings; if it is open on purpose, set \"auth\": \"none\" (--no-auth)";
 
 impl RouteTable {
-    /// Those for which either rule belongs to `hosts`. It reads all rules only if one of `hosts` is protected.
+    /// Those whose open rule belongs to `hosts`.
     pub(super) fn second_names(&self, hosts: &[&HostPattern]) -> Vec<RuleFinding> {
-        let own: Vec<&Rule> = self.rules_of_hosts(hosts.iter().copied()).collect();
-        let own_backends: HashSet<Backend<'_>> = own.iter().copied().flat_map(backends).collect();
-        let is_related = |rule: &&Rule| backends(rule).any(|backend| own_backends.contains(&backend));
+        let mut open = self.rules_of_hosts(hosts);
+        open.retain(|rule| is_open(rule));
+        self.bypassing(open, &self.backends)
+    }
 
-        let candidates = if hosts.iter().any(|host| self.protected_hosts.contains_key(*host)) {
-            self.all_rules().flat_map(|rules| rules.iter()).filter(is_related).collect()
-        } else {
-            own
-        };
-        let open: Vec<&Rule> = candidates.into_iter().filter(|rule| is_open(rule)).collect();
-        if open.is_empty() {
-            return Vec::new();
+    /// Those whose protected rule belongs to `hosts`, and whose open rule does not.
+    pub(super) fn second_names_on_other_hosts(&self, hosts: &[&HostPattern]) -> Vec<RuleFinding> {
+        let mut own = BackendIndex::new();
+        for rule in self.private_rules(hosts) {
+            own.set(rule, true);
         }
 
         let written: HashSet<&HostPattern> = hosts.iter().copied().collect();
-        let of_written = protected_by_backend(self.rules_of_hosts(hosts.iter().copied()));
-        let of_all = protected_by_backend(self.rules_of_hosts(self.protected_hosts.keys()).filter(is_related));
-        let findings = open.into_iter().filter_map(|rule| {
-            let protected = if written.contains(&rule.key().origin.host) { &of_all } else { &of_written };
-            let mut others = backends(rule).filter_map(|backend| protected.get(&backend)).flatten();
-            let other = others.find(|other| self.bypasses(rule, other))?;
-            let problem = format!("is open, but leads to the same destination as the protected {}", other.key());
-            Some(opening(rule, other, &problem, FIX))
-        });
-        findings.collect()
+        let keys: BTreeSet<&RuleKey> =
+            self.backends.open_beside(&own).filter(|key| !written.contains(&key.origin.host)).collect();
+        self.bypassing(keys.into_iter().filter_map(|key| self.http_rule(key)).collect(), &own)
     }
 
-    fn rules_of_hosts<'a>(&'a self, hosts: impl Iterator<Item = &'a HostPattern>) -> impl Iterator<Item = &'a Rule> {
-        hosts.filter_map(|host| self.host(host)).flat_map(HostRoutes::origins).flat_map(|rules| rules.iter())
+    /// Whether the rules of other hosts have the same openings towards `hosts` in both tables.
+    pub(crate) fn protects_same(&self, other: &RouteTable, hosts: &[&HostPattern]) -> bool {
+        let own = self.private_rules(hosts);
+        let theirs = other.private_rules(hosts);
+        own.len() == theirs.len() && own.into_iter().zip(theirs).all(|(a, b)| protect_same(a, b))
+    }
+
+    /// A finding for each of `open` that bypasses a protected rule of `index`.
+    fn bypassing(&self, open: Vec<&Rule>, index: &BackendIndex) -> Vec<RuleFinding> {
+        let mut protected = HashMap::<Backend<'_>, Vec<&Rule>>::new();
+        for backend in open.iter().copied().flat_map(backends) {
+            let rules = || index.protected(backend).into_iter().filter_map(|key| self.http_rule(key)).collect();
+            protected.entry(backend).or_insert_with(rules);
+        }
+
+        let mut findings = Vec::new();
+        for rule in open {
+            let mut others = backends(rule).flat_map(|backend| of_other_origins(&protected[&backend], rule));
+            if let Some(other) = others.find(|other| self.bypasses(rule, other)) {
+                let problem = format!("is open, but leads to the same destination as the protected {}", other.key());
+                findings.push(opening(rule, other, &problem, FIX));
+            }
+        }
+        findings
+    }
+
+    fn http_rule(&self, key: &RuleKey) -> Option<&Rule> {
+        self.rules_of(&key.origin)?.get(key)
+    }
+
+    fn rules_of_hosts(&self, hosts: &[&HostPattern]) -> Vec<&Rule> {
+        let origins = hosts.iter().filter_map(|host| self.host(host)).flat_map(HostRoutes::origins);
+        origins.flat_map(|rules| rules.iter()).collect()
+    }
+
+    fn private_rules(&self, hosts: &[&HostPattern]) -> Vec<&Rule> {
+        let mut rules = self.rules_of_hosts(hosts);
+        rules.retain(|rule| rule.entry.route.is_private());
+        rules
     }
 
     /// Whether `open` serves what `protected` protects.
@@ -76,40 +103,24 @@ impl RouteTable {
     }
 }
 
-/// Each list is sorted by key, so that a finding always names the same rule.
-///
-/// Thousands of hosts may protect the same `/admin` of one application. Two of them stand for all, since one may be the open
-/// rule's own host.
-fn protected_by_backend<'a>(rules: impl Iterator<Item = &'a Rule>) -> HashMap<Backend<'a>, Vec<&'a Rule>> {
-    let mut rules: Vec<&Rule> = rules.filter(|rule| rule.entry.route.is_private()).collect();
-    rules.sort_by(|a, b| a.key().cmp(b.key()));
-
-    let mut counts: HashMap<_, usize> = HashMap::new();
-    let mut lists: HashMap<_, Vec<_>> = HashMap::new();
-    for rule in rules {
-        let key = rule.key();
-        let upstreams = Vec::from_iter(rule.entry.route.upstreams());
-        let count = counts.entry((upstreams, key.origin.scheme, key.origin.port, &key.path, &key.name)).or_default();
-        *count += 1;
-        if *count <= 2 {
-            for backend in backends(rule) {
-                lists.entry(backend).or_default().push(rule);
-            }
-        }
-    }
-    lists
+/// Those of `sorted` that are not in the origin of `rule`. That origin may have hundreds, and inheritance covers them.
+fn of_other_origins<'a>(sorted: &'a [&'a Rule], rule: &Rule) -> impl Iterator<Item = &'a Rule> + use<'a> {
+    let origin = &rule.key().origin;
+    let start = sorted.partition_point(|other| other.key().origin < *origin);
+    let end = sorted.partition_point(|other| other.key().origin <= *origin);
+    sorted[..start].iter().chain(&sorted[end..]).copied()
 }
 
-fn forwards_openly(rule: &Rule) -> bool {
-    forwards(rule) && rule.settings().closed.is_none() && !rule.entry.route.is_private()
-}
-
-/// Whether the rule serves strangers without saying so, by `"auth": "none"` or by an exception for its path.
-fn is_open(rule: &Rule) -> bool {
-    let settings = rule.settings();
-    let selects_clients = settings.matching.iter().any(|conditions| !client_lists(conditions, false).is_empty());
-    let is_excepted = rule.entry.lifted.iter().any(|exceptions| exceptions.is_guard);
-    settings.auth.is_none() && !selects_clients && !is_excepted && forwards_openly(rule)
+/// Whether two versions of a protected rule are the same to the open rules of other hosts.
+fn protect_same(a: &Rule, b: &Rule) -> bool {
+    let own = &a.entry.route;
+    let theirs = &b.entry.route;
+    a.key() == b.key()
+        && own.to == theirs.to
+        && own.upstreams().eq(theirs.upstreams())
+        && own.file_source() == theirs.file_source()
+        && own.settings().matching == theirs.settings().matching
+        && own.settings().changes_path() == theirs.settings().changes_path()
 }
 
 /// [Inheritance](crate::router::inheritance) covers the rules of one origin, and a host's HTTP rules beside its HTTPS rules.

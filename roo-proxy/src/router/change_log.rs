@@ -1,0 +1,68 @@
+//! Tells a reader of the table which hosts have changed since it last looked.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use roo_route::HostPattern;
+use rpds::RedBlackTreeMapSync;
+
+use super::rules::Rules;
+use super::{Entry, RouteTable};
+
+/// A reader that has missed more changes reads the whole table.
+const CHANGES_MAX: usize = 1024;
+
+/// The number of a table's last change. No two changes of any tables have the same number, so a table that has this one in its
+/// log was made from that table. The default is in no log.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TableVersion(u64);
+
+/// The hosts of the last changes, by their numbers.
+#[derive(Clone, Default)]
+pub(super) struct ChangeLog(RedBlackTreeMapSync<u64, HostPattern>);
+
+impl ChangeLog {
+    pub(super) fn record(&mut self, host: &HostPattern) {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        self.0.insert_mut(NEXT.fetch_add(1, Ordering::Relaxed), host.clone());
+
+        if self.0.size() > CHANGES_MAX
+            && let Some(oldest) = self.0.first().map(|(number, _)| *number)
+        {
+            self.0.remove_mut(&oldest);
+        }
+    }
+}
+
+impl RouteTable {
+    pub(crate) fn version(&self) -> TableVersion {
+        TableVersion(self.log.0.last().map_or(0, |(number, _)| *number))
+    }
+
+    /// The hosts whose rules may differ from those in the table of that version. `None` if all may.
+    pub(crate) fn changed_hosts(&self, since: TableVersion) -> Option<HashSet<&HostPattern>> {
+        let later = self.log.0.range(since.0 + 1..).map(|(_, host)| host);
+        self.log.0.contains_key(&since.0).then(|| later.collect())
+    }
+
+    /// The rules of the [changed hosts](RouteTable::changed_hosts), each followed by its standby.
+    pub(crate) fn changed_entries(&self, since: TableVersion) -> impl Iterator<Item = &Arc<Entry>> {
+        let rules = self.changed_origins(since).into_iter().flat_map(|rules| rules.iter());
+        rules.flat_map(|rule| std::iter::once(&rule.entry).chain(&rule.entry.standby))
+    }
+
+    /// Builds the indexes that requests need, so that no worker does. The table of that version has its own already.
+    pub(crate) fn build_indexes(&self, since: TableVersion) {
+        for rules in self.changed_origins(since).into_iter().filter(|rules| rules.needs_index()) {
+            rules.index();
+        }
+    }
+
+    fn changed_origins(&self, since: TableVersion) -> Vec<&Arc<Rules>> {
+        match self.changed_hosts(since) {
+            Some(hosts) => hosts.into_iter().flat_map(|host| self.origins_of(Some(host))).collect(),
+            None => self.origins_of(None).collect(),
+        }
+    }
+}

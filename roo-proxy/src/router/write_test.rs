@@ -1,0 +1,129 @@
+//! How many rules a write visits, in the table and in its readers.
+
+#![allow(clippy::unwrap_used)]
+
+use roo_route::{HostPattern, Route, RuleKey};
+use serde_json::{Value, json};
+
+use super::{RouteTable, TableVersion, visits};
+
+fn rule(key: &str, document: &Value) -> (RuleKey, Option<Route>) {
+    (key.parse().unwrap(), Some(document.to_string().parse().unwrap()))
+}
+
+fn open() -> Value {
+    json!({ "to": "http://up" })
+}
+
+fn protected() -> Value {
+    json!({ "to": "http://up", "allow_clients": ["10.0.0.0/8"] })
+}
+
+/// Hosts of one application. Every fifth is protected, and each has a TCP rule too.
+fn hosts(count: usize) -> RouteTable {
+    let mut table = RouteTable::default();
+    for number in 0..count {
+        let document = if number.is_multiple_of(5) { protected() } else { open() };
+        table.change_rules([
+            rule(&format!("site{number}.test:https"), &document),
+            rule(&format!("site{number}.test:5432:tcp"), &json!({ "to": "tcp://db:5432" })),
+        ]);
+    }
+    table
+}
+
+/// What a node does with its table for one write.
+fn visits_of_write(count: usize, key: &str, document: &Value) -> usize {
+    let before = hosts(count);
+    let (key, route) = rule(key, document);
+    let host = &key.origin.host;
+    visits::of(|| {
+        let mut after = before.clone();
+        after.change_rules([(key.clone(), route)]);
+        after.build_indexes(before.version());
+        assert!(after.changed_entries(before.version()).all(|entry| entry.key.as_ref().unwrap().origin.host == *host));
+
+        after.findings(Some(host));
+        let with_other_hosts = !after.protects_same(&before, &[host]);
+        after.openings(&[host], with_other_hosts);
+        before.openings(&[host], with_other_hosts);
+    })
+}
+
+#[test]
+fn a_write_visits_as_many_rules_among_ten_times_the_hosts() {
+    let mut slower = protected();
+    slower["response_timeout"] = 5.into();
+    let elsewhere = json!({ "to": "http://other", "allow_clients": ["10.0.0.0/8"] });
+
+    for (key, document) in [
+        ("new.test:https", open()),
+        ("new.test:https", elsewhere),
+        ("site1.test:https/api/", open()),
+        ("site5.test:https", slower),
+        ("site5.test:5432:tcp", json!({ "to": "tcp://other:5432" })),
+    ] {
+        let among_few = visits_of_write(30, key, &document);
+        assert!(among_few > 0, "{key}");
+        assert_eq!(visits_of_write(300, key, &document), among_few, "{key}");
+    }
+}
+
+#[test]
+fn second_names_follow_the_changes_of_both_rules() {
+    let found = |table: &RouteTable, host: &str| {
+        let findings = table.openings(&[&host.parse::<HostPattern>().unwrap()], true);
+        Vec::from_iter(findings.iter().map(|finding| finding.key.to_string()))
+    };
+
+    let mut table = RouteTable::default();
+    table.change_rules([rule("a.test:https", &open()), rule("b.test:https", &protected())]);
+    assert_eq!(found(&table, "a.test"), ["a.test:https"]);
+    assert_eq!(found(&table, "b.test"), ["a.test:https"]);
+
+    let before = table.clone();
+    table.change_rules([rule("b.test:https", &open())]);
+    assert!(!table.protects_same(&before, &[&"b.test".parse().unwrap()]));
+    assert!(found(&table, "a.test").is_empty());
+
+    table.change_rules([rule("a.test:https", &protected())]);
+    assert_eq!(found(&table, "a.test"), ["b.test:https"]);
+    table.remove(&"b.test:https".parse().unwrap());
+    assert!(found(&table, "a.test").is_empty());
+}
+
+#[test]
+fn a_reader_gets_all_rules_unless_the_table_was_made_from_the_one_that_it_saw() {
+    let base = hosts(3);
+    let mut one = base.clone();
+    one.change_rules([rule("one.test:https", &open())]);
+    let mut other = base.clone();
+    other.change_rules([rule("other.test:https", &open())]);
+
+    assert_eq!(other.changed_entries(other.version()).count(), 0);
+    assert_eq!(other.changed_entries(base.version()).count(), 1);
+    assert_eq!(other.changed_entries(one.version()).count(), 7);
+    assert_eq!(other.changed_entries(TableVersion::default()).count(), 7);
+    assert_eq!(other.clone().renew(&hosts(3)).changed_entries(base.version()).count(), 7);
+
+    other.change_rules((0..1024).map(|number| rule(&format!("new{number}.test:https"), &open())));
+    assert_eq!(other.changed_entries(base.version()).count(), 1031);
+}
+
+#[test]
+fn indexes_are_built_before_the_first_request_where_requests_need_them() {
+    let has_index = |table: &RouteTable, origin: &str| table.rules_of(&origin.parse().unwrap()).unwrap().has_index();
+
+    let mut table = hosts(3);
+    table.change_rules([rule("site1.test:https/api/", &open())]);
+    table.build_indexes(TableVersion::default());
+    assert!(has_index(&table, "site1.test:https") && !has_index(&table, "site2.test:https"));
+
+    let served = table.version();
+    table.change_rules([
+        rule("site1.test:https/shop/", &open()),
+        rule("site2.test:https", &json!({ "to": "http://up", "standby": "http://other" })),
+    ]);
+    table.build_indexes(served);
+    assert!(has_index(&table, "site1.test:https") && has_index(&table, "site2.test:https"));
+}
