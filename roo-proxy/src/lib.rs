@@ -67,6 +67,7 @@ pub use control::inspect::{UpstreamDetails, UpstreamView};
 pub use control::latency::InstanceLatency;
 pub use control::proxy::Proxy;
 pub use control::remote_usage::RemoteUsage;
+pub use control::selected_rules::{ProblemCandidates, SelectedRules};
 pub use control::standby::StandbyProblem;
 pub use control::streams::StreamExplanation;
 pub use control::{Control, Stats};

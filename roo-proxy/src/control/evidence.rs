@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::Control;
 use super::explain::renewed;
+use super::selected_rules::SelectedRules;
 use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::evidence::{Millis, Report, Share, Summary};
@@ -60,18 +61,16 @@ impl Control {
 
     /// The newest outcomes of each rule that has had a request since its last edit.
     #[doc(hidden)]
-    pub fn route_evidence(&self) -> Vec<(Arc<str>, Summary)> {
-        let routes = Arc::clone(&self.0.routes.load());
+    pub fn route_evidence(&self, rules: &SelectedRules) -> Vec<(Arc<str>, Summary)> {
         let now = Instant::now();
-        routes.entries().filter_map(|entry| Some((entry.origin.clone(), self.evidence_of(entry, now)?))).collect()
+        rules.entries().filter_map(|entry| Some((entry.origin.clone(), self.evidence_of(entry, now)?))).collect()
     }
 
     /// The rules whose unhealthy instances all wait for a request to try them again, with the age of the last failure.
     #[doc(hidden)]
-    pub fn expired_ejections(&self) -> Vec<(Arc<str>, Millis)> {
-        let routes = Arc::clone(&self.0.routes.load());
+    pub fn expired_ejections(&self, rules: &SelectedRules) -> Vec<(Arc<str>, Millis)> {
         let now = Instant::now();
-        routes.entries().filter_map(|entry| Some((entry.origin.clone(), expired_ejection_age(entry, now)?))).collect()
+        rules.entries().filter_map(|entry| Some((entry.origin.clone(), expired_ejection_age(entry, now)?))).collect()
     }
 
     /// The addresses that accept no connection or fail a health check. Each leaves the set without a request.

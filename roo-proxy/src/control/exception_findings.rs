@@ -33,6 +33,13 @@ pub struct ExceptionFindings {
     pub unopened: Vec<(RuleKey, Exception)>,
 }
 
+impl RouteTable {
+    /// Whether [`Control::exception_findings`] has any path to check.
+    pub fn has_excepted_paths(&self) -> bool {
+        self.policies_with_hosts().next().is_some() && !excepted_paths(self, None).is_empty()
+    }
+}
+
 impl Control {
     /// The findings for one host or for all. `table` need not be the served one.
     pub async fn exception_findings(&self, table: &RouteTable, host: Option<&HostPattern>) -> ExceptionFindings {

@@ -10,6 +10,7 @@ use roo_route::files::{FileSource, Location};
 use rustix::fs::{OFlags, ResolveFlags};
 
 use super::Control;
+use super::selected_rules::SelectedRules;
 use crate::files::Sites;
 use crate::files::directory::{BENEATH, blocking, open, open_directory};
 
@@ -24,9 +25,8 @@ impl Control {
     }
 
     /// The rules that have a [`Control::directory_fault`], each with the cause and the fix.
-    pub async fn directory_faults(&self) -> Vec<(Arc<str>, String, String)> {
-        let routes = Arc::clone(&self.0.routes.load());
-        let all = routes.entries().flat_map(|entry| entry.route.directories().map(|path| (entry.origin.clone(), path)));
+    pub async fn directory_faults(&self, rules: &SelectedRules) -> Vec<(Arc<str>, String, String)> {
+        let all = rules.entries().flat_map(|entry| entry.route.directories().map(|path| (entry.origin.clone(), path)));
         let all = all.collect();
         self.check_directories(all).await
     }

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::Control;
 use super::explain::renewed;
 use super::inspect::{UpstreamView, upstream};
+use super::selected_rules::SelectedRules;
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::group::{Group, Member};
@@ -45,12 +46,11 @@ impl Control {
 
     /// The rules with an unhealthy instance or without any, each with whether it has no healthy one. Leaves out those that
     /// are scaled on demand, and resolves no names of routes that had no request.
-    pub fn unhealthy_routes(&self) -> Vec<(Arc<str>, bool)> {
-        let routes = Arc::clone(&self.0.routes.load());
+    pub fn unhealthy_routes(&self, rules: &SelectedRules) -> Vec<(Arc<str>, bool)> {
         let unhealthy = |entry: &Arc<Entry>| Some((entry.origin.clone(), self.failure_of(entry)?));
         let forwards =
             |entry: &&Arc<Entry>| !entry.upstreams.list.is_empty() && entry.route.settings().closed.is_none();
-        routes.entries().filter(forwards).filter_map(unhealthy).collect()
+        rules.entries().filter(forwards).filter_map(unhealthy).collect()
     }
 
     /// `None` if all instances of the entry are healthy, or are scaled on demand; otherwise whether none is healthy.
@@ -69,9 +69,8 @@ impl Control {
     }
 
     /// The rules with an instance that has responded to a request, passed a health check, or accepts connections again.
-    pub fn contacted_routes(&self) -> Vec<Arc<str>> {
-        let routes = Arc::clone(&self.0.routes.load());
-        routes.entries().filter(|entry| !contacted(entry).is_empty()).map(|entry| entry.origin.clone()).collect()
+    pub fn contacted_routes(&self, rules: &SelectedRules) -> Vec<Arc<str>> {
+        rules.entries().filter(|entry| !contacted(entry).is_empty()).map(|entry| entry.origin.clone()).collect()
     }
 
     /// The addresses of a rule's instances that have responded to a request or passed a health check.
@@ -82,8 +81,7 @@ impl Control {
     }
 
     /// The rules that lack an address list, the country database or their files, each with the cause and the fix.
-    pub fn unavailable_routes(&self) -> Vec<(Arc<str>, String, String)> {
-        let routes = Arc::clone(&self.0.routes.load());
+    pub fn unavailable_routes(&self, rules: &SelectedRules) -> Vec<(Arc<str>, String, String)> {
         let missing_files = |entry: &Entry| {
             let files = entry.route.files().filter(|files| !self.has_files(files))?;
             Some(match files.site() {
@@ -94,12 +92,12 @@ impl Control {
             })
         };
         let unavailable = |entry: &Arc<Entry>| {
-            let rules = ClientRule::all_of(&entry.route);
-            let missing = rules.iter().find_map(|rule| rule.missing_data(&self.0.admission));
+            let client_rules = ClientRule::all_of(&entry.route);
+            let missing = client_rules.iter().find_map(|rule| rule.missing_data(&self.0.admission));
             let (cause, fix) = missing.or_else(|| missing_files(entry))?;
             Some((entry.origin.clone(), cause, fix))
         };
-        routes.entries().filter_map(unavailable).collect()
+        rules.entries().filter_map(unavailable).collect()
     }
 
     pub(super) fn is_scaled(&self, entry: &Entry) -> bool {

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Control;
 use super::health::has_failed_lookups;
+use super::selected_rules::SelectedRules;
 use crate::router::Entry;
 use crate::services::ServiceTable;
 use crate::upstream::address::Address;
@@ -20,13 +21,12 @@ impl Control {
     /// The rules with an ejected or unhealthy instance, each with the address and the error of the first one, and the fix.
     /// For a rule without any instance, it has the name that leads to none.
     /// `is_in_container`: the loopback of this process is not that of its machine.
-    pub fn instance_errors(&self, is_in_container: bool) -> Vec<(Arc<str>, String, String)> {
-        let routes = Arc::clone(&self.0.routes.load());
+    pub fn instance_errors(&self, rules: &SelectedRules, is_in_container: bool) -> Vec<(Arc<str>, String, String)> {
         let first = |entry: &Arc<Entry>| {
             let (cause, fix) = self.first_instance_error(entry, is_in_container)?;
             Some((entry.origin.clone(), cause, fix))
         };
-        routes.entries().filter_map(first).collect()
+        rules.entries().filter_map(first).collect()
     }
 
     /// The cause and the fix for one entry.

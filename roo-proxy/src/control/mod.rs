@@ -23,6 +23,7 @@ mod relays;
 pub(crate) mod remote_usage;
 mod requests;
 mod scaling;
+pub(crate) mod selected_rules;
 mod serving;
 mod sessions;
 mod spans;

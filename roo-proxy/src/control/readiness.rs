@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Control;
+use super::selected_rules::SelectedRules;
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::instance::Instance;
@@ -17,9 +18,10 @@ use crate::worker::probes::{ProbeRequest, ProbeScope, Verified};
 impl Control {
     /// Connects to each instance of an HTTP, FastCGI or TCP route whose last connection has failed. Dropping the future does not end
     /// the attempts.
-    pub async fn connect_to_failing_instances(&self) {
+    pub async fn connect_to_failing_instances(&self, rules: &SelectedRules) {
         let now = Instant::now();
-        self.connect(ProbeScope::Unready, |entry| has_instance(entry, |instance| instance.is_unreachable(now))).await;
+        let is_failing = |entry: &Entry| has_instance(entry, |instance| instance.is_unreachable(now));
+        self.connect_among(rules, ProbeScope::Unready, is_failing).await;
     }
 
     /// As [`Control::connect_to_failing_instances`], and to those that have never accepted a connection. It resolves their names,
@@ -83,11 +85,18 @@ impl Control {
     }
 
     async fn connect(&self, scope: ProbeScope, is_selected: impl Fn(&Entry) -> bool) {
+        self.connect_among(&self.all_rules(), scope, is_selected).await;
+    }
+
+    async fn connect_among(&self, rules: &SelectedRules, scope: ProbeScope, is_selected: impl Fn(&Entry) -> bool) {
         // An application is expected to be down during maintenance.
         let is_served = |entry: &Entry| entry.may_connect() && !entry.route.settings().maintenance.is_on();
-        let routes = Arc::clone(&self.0.routes.load());
-        let entries: Vec<Arc<Entry>> =
-            routes.entries_and_standbys().filter(|entry| is_served(entry) && is_selected(entry)).cloned().collect();
+        let entries: Vec<Arc<Entry>> = rules
+            .entries()
+            .flat_map(|entry| std::iter::once(entry).chain(&entry.standby))
+            .filter(|entry| is_served(entry) && is_selected(entry))
+            .cloned()
+            .collect();
         if !entries.is_empty() {
             let (done, end) = oneshot::channel();
             self.0.probes.send(ProbeRequest::Connect(entries, scope, done));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Control;
+use super::selected_rules::SelectedRules;
 use crate::router::Entry;
 
 /// Why a standby does not replace the instances of `to`.
@@ -18,10 +19,9 @@ pub enum StandbyProblem {
 
 impl Control {
     /// The rules whose standby has a problem. `is_in_container` is as for [`Control::instance_errors`].
-    pub fn standby_problems(&self, is_in_container: bool) -> Vec<(Arc<str>, StandbyProblem)> {
-        let routes = Arc::clone(&self.0.routes.load());
+    pub fn standby_problems(&self, rules: &SelectedRules, is_in_container: bool) -> Vec<(Arc<str>, StandbyProblem)> {
         let problem = |entry: &Arc<Entry>| Some((entry.origin.clone(), self.standby_problem(entry, is_in_container)?));
-        routes.entries().filter_map(problem).collect()
+        rules.entries().filter_map(problem).collect()
     }
 
     fn standby_problem(&self, entry: &Entry, is_in_container: bool) -> Option<StandbyProblem> {

@@ -5,6 +5,7 @@ pub(crate) mod address_filter;
 pub(crate) mod affinity;
 pub(crate) mod backlog;
 pub(crate) mod balance;
+pub(crate) mod candidate;
 pub(crate) mod client_cert;
 pub(crate) mod connect_failure;
 pub(crate) mod connection;
@@ -422,6 +423,9 @@ impl Upstreams {
         }
         let out = group.out();
         self.out.store(out, Ordering::Relaxed);
+        if !group.is_healthy() {
+            self.evidence.candidate.raise();
+        }
         Up(group.taking().saturating_sub(out))
     }
 }

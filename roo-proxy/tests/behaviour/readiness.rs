@@ -28,7 +28,12 @@ async fn who(bench: &Bench) -> String {
 
 /// Each unhealthy route, with whether it is down.
 fn unhealthy(bench: &Bench) -> Vec<(String, bool)> {
-    bench.control.unhealthy_routes().into_iter().map(|(rule, is_down)| (rule.to_string(), is_down)).collect()
+    bench
+        .control
+        .unhealthy_routes(&bench.control.all_rules())
+        .into_iter()
+        .map(|(rule, is_down)| (rule.to_string(), is_down))
+        .collect()
 }
 
 #[tokio::test]
@@ -100,10 +105,10 @@ async fn an_ejected_instance_comes_back_without_a_visitor() {
         assert_eq!(unhealthy(&bench), [("shop.test:http".to_owned(), true)]);
         let _app = Upstream::echo_at(address, "app").await;
         if is_asked {
-            bench.control.connect_to_failing_instances().await;
+            bench.control.connect_to_failing_instances(&bench.control.all_rules()).await;
         }
         until("it is healthy", || unhealthy(&bench).is_empty()).await;
-        assert_eq!(bench.control.contacted_routes().len(), 1);
+        assert_eq!(bench.control.contacted_routes(&bench.control.all_rules()).len(), 1);
     }
 }
 
@@ -128,7 +133,7 @@ async fn routes_without_a_visitor_are_checked_on_demand_with_one_connection_per_
     down.sort();
     let expected = ["closing", "dead", "named", "php"].map(|name| (format!("{name}.test:http"), true));
     assert_eq!((app.connections(), down), (1, expected.to_vec()));
-    let errors = bench.control.instance_errors(false);
+    let errors = bench.control.instance_errors(&bench.control.all_rules(), false);
     assert!(
         errors.iter().any(|(rule, error, _)| &**rule == "dead.test:http" && error.contains("refused")),
         "{errors:?}"

@@ -186,7 +186,7 @@ async fn a_check_ejects_no_instance_and_fills_no_cache() {
     assert_eq!(visit(&bench, "cached.test", "/page").await, 500);
     assert_eq!(visit(&bench, "shop.test", "/500").await, 500);
     failed_checks(&bench, "shop.test").await;
-    assert_eq!(bench.control.unhealthy_routes(), []);
+    assert_eq!(bench.control.unhealthy_routes(&bench.control.all_rules()), []);
 
     assert_eq!(cacheable.connections(), 2);
     assert_eq!(status(&crate::client::get(bench.http, "cached.test").await), 203);
@@ -260,7 +260,14 @@ async fn a_check_passes_with_501_and_stops_reading_an_endless_page() {
     for rule in ["old.test:http", "endless.test:http"] {
         bench.control.check_for_recovery(&rule.parse().unwrap(), false);
     }
-    let recoveries = || bench.control.route_evidence().iter().filter(|(_, it)| it.success_age.is_some()).count();
+    let recoveries = || {
+        bench
+            .control
+            .route_evidence(&bench.control.all_rules())
+            .iter()
+            .filter(|(_, it)| it.success_age.is_some())
+            .count()
+    };
     until("both checks have passed", || recoveries() == 2 && closed.load(SeqCst) == 1).await;
 }
 

@@ -79,7 +79,13 @@ async fn a_route_check_passes_if_the_page_ends_without_a_tls_alert() {
     bench.routes(&[("shop.test:http", route_to(&device).to_string())]);
 
     bench.control.check_for_recovery(&"shop.test:http".parse().unwrap(), false);
-    let has_passed = || bench.control.route_evidence().iter().any(|(_, summary)| summary.success_age.is_some());
+    let has_passed = || {
+        bench
+            .control
+            .route_evidence(&bench.control.all_rules())
+            .iter()
+            .any(|(_, summary)| summary.success_age.is_some())
+    };
     until("the check has passed", has_passed).await;
 }
 

@@ -3,6 +3,7 @@
 pub mod application;
 mod attention;
 mod clusters;
+mod costs;
 mod doctor;
 mod evidence;
 mod fixes;

@@ -141,6 +141,7 @@ pub(super) fn record(entry: &Entry, instance: &Instance, result: &Result<(), Con
         Err(error) => {
             record_connect_error(instance, error);
             instance.readiness.set_fails_probe(true);
+            entry.upstreams.evidence.candidate.raise();
             if matches!(error, ConnectError::Forbidden(_) | ConnectError::Tls(_)) {
                 instance.readiness.set_started();
             }

@@ -38,6 +38,7 @@ use self::outcome::AtomicOutcome;
 pub use self::outcome::{Outcome, Rejection, RequestFailure, RequestTimes};
 pub use self::report::{FailureSummary, Report, Summary};
 pub use self::share::{Minute, Share};
+use super::candidate::CandidateFlag;
 
 /// A duration, or a time on the route's clock. The time 0 means never.
 pub type Millis = u64;
@@ -73,6 +74,7 @@ pub struct Evidence {
     has_checker: AtomicBool,
     /// A route without requests has none.
     history: OnceLock<Box<Mutex<History>>>,
+    pub(crate) candidate: CandidateFlag,
 }
 
 #[derive(Default)]
@@ -210,6 +212,7 @@ impl Evidence {
             self.failure.store(Outcome::Failure(failure));
             self.last_failure.fetch_max(times.ended, Relaxed);
             self.new_failures.fetch_add(1, Relaxed);
+            self.candidate.raise();
         }
         self.is_suspect.store(true, SeqCst);
     }
@@ -290,7 +293,10 @@ impl Evidence {
             }
             // A visitor has got `/` meanwhile.
             Err(_) if times.began < self.last_root_success.load(Relaxed) => {}
-            Err(failure) => history.add_failed_check(failure, times.began),
+            Err(failure) => {
+                history.add_failed_check(failure, times.began);
+                self.candidate.raise();
+            }
         }
         self.update(&mut history);
         history.checks.pause_after(result.is_ok(), times.ended);

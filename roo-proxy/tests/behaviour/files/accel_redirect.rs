@@ -298,7 +298,7 @@ async fn a_missing_directory_is_an_error_with_a_cause() {
     let shop = Shop::start(json!({})).await;
     std::fs::remove_dir_all(shop.server.path("private")).unwrap();
     shop.assert_outcomes(&[(DOWNLOAD, (503, "files-unavailable"))]).await;
-    let faults = shop.server.bench.control.directory_faults().await;
+    let faults = shop.server.bench.control.directory_faults(&shop.server.bench.control.all_rules()).await;
     assert!(faults[0].1.contains("private cannot be served: there is no such directory"), "{faults:?}");
 }
 

@@ -181,7 +181,7 @@ async fn a_refusal_that_arrives_after_the_start_does_not_fail_a_held_request() {
         eventually("the request connects", async || starting.connections() > 0 && is_connecting().await).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
         is_started.store(true, SeqCst);
-        bench.control.connect_to_failing_instances().await;
+        bench.control.connect_to_failing_instances(&bench.control.all_rules()).await;
         refusal.notify_waiters();
         let response = client.rest().await;
         assert_eq!(field(&response, "x-upstream"), Some("tls"), "{response}");

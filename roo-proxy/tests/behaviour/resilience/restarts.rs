@@ -104,7 +104,7 @@ async fn requests_wait_for_a_restart_that_a_health_check_notices_first() {
     let address = at(free());
     let old = Upstream::echo_at(address, "old").await;
     let bench = proxy(&json!({"to": old.url(), "health": {"tcp": true, "interval": "100ms"}}));
-    until("a check has passed", || !bench.control.contacted_routes().is_empty()).await;
+    until("a check has passed", || !bench.control.contacted_routes(&bench.control.all_rules()).is_empty()).await;
     drop(old);
     eventually("it is unhealthy", async || bench.control.upstreams(1).await[0].state == "unhealthy").await;
     let request = start(&bench, "POST /");

@@ -4,14 +4,17 @@
 //! same code with which the issuer chooses a CA. The issuer stores an `OrderErrorKind` with each error, from which
 //! `monitor::certificate_fix` chooses the advice.
 
+mod candidates;
 mod selection;
 mod usage;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use roo_acme::{
     Attempts, Authority, Facts, Inventory, Ledger, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes,
     choose_certificate, wildcard_above,
@@ -44,6 +47,7 @@ pub(crate) struct CertificateBook {
     authority: Authority,
     /// Whether visits have names ordered below wildcards that can have no certificate.
     orders_visited: bool,
+    candidates: Arc<Mutex<Option<Arc<candidates::Candidates>>>>,
 }
 
 impl CertificateBook {
@@ -56,7 +60,7 @@ impl CertificateBook {
         orders_visited: bool,
     ) -> Self {
         let authority = authority.for_names(wanted.clone(), have.clone());
-        Self { have, wanted, wishes, ledgers, authority, orders_visited }
+        Self { have, wanted, wishes, ledgers, authority, orders_visited, candidates: Arc::default() }
     }
 
     /// The configured authority, with the issuers that routes choose.

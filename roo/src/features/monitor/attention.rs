@@ -1,6 +1,7 @@
-//! What needs attention now. Cheap enough to poll: it connects only to instances that it would report as unreachable.
+//! What needs attention now. Cheap enough to poll: it leaves out healthy routes, and connects only to instances that it would
+//! report as unreachable.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use super::accepted::Acceptances;
 use super::calls::{self, Node, NodeResponses};
 use super::finding::Finding;
 use super::finding::Severity::{self, Error, Warning};
-use super::status::{ITEMS_MAX, Statuses, rule_in};
+use super::status::{ITEMS_MAX, Rules, Statuses, rule_in};
 use super::{Monitor, Selection};
 use crate::features::certs::status::CertificateProblem;
 use crate::features::discovery::docker::SwarmState;
@@ -43,7 +44,8 @@ impl Monitor {
     }
 
     pub(super) async fn attention_with_statuses(&self, selection: &Selection) -> Attention {
-        let (statuses, status) = (self.statuses(selection).await, self.store.status());
+        let statuses = self.statuses(selection, Rules::WithProblems).await;
+        let status = self.store.status();
         let mut findings = Vec::from_iter(statuses.quorum.clone());
         findings.extend(self.unread_services(&status, &statuses.state).await);
         findings.extend(nodes(&self.store, &statuses.nodes, status.is_ready()));
@@ -78,8 +80,8 @@ impl Monitor {
         !(matches!(self.certificates.authority(), Authority::Off) && self.settings.trusts_proxies)
     }
 
-    /// By name.
-    pub(super) async fn certificate_findings(&self) -> BTreeMap<String, Finding> {
+    /// By name, for `names` or for all names.
+    pub(super) async fn certificate_findings(&self, names: Option<&BTreeSet<String>>) -> BTreeMap<String, Finding> {
         let mut problems = Vec::new();
         if matches!(self.certificates.authority(), Authority::Off) && self.needs_certificates() {
             let description = || "cannot be ordered: --acme-directory is off".to_owned();
@@ -90,11 +92,11 @@ impl Monitor {
                 description: description(),
                 attempts: None,
             };
-            let mut waiting = self.certificates.matching("", Some("waiting"), &self.vault).await;
+            let mut waiting = self.certificates.waiting(names, &self.vault).await;
             waiting.retain(|name| !self.certificates.has_certificate_below(name));
             problems.extend(waiting.into_iter().map(missing));
         }
-        problems.extend(self.certificates.problems(&self.vault).await);
+        problems.extend(self.certificates.problems_among(names, &self.vault).await);
         problems.into_iter().map(|it| (it.name.clone(), certificate(it))).collect()
     }
 

@@ -1,9 +1,7 @@
 //! The one list of everything in use that expires, with its findings and its metric.
 
-use std::collections::BTreeSet;
-
 use jiff::{SignedDuration, Timestamp};
-use roo_route::{RuleKey, ShellWord};
+use roo_route::ShellWord;
 
 use super::Monitor;
 use super::finding::{Finding, Severity};
@@ -109,13 +107,19 @@ impl Item {
 
 impl Monitor {
     pub(super) async fn expiry_findings(&self) -> Vec<Finding> {
-        let (items, now) = (self.expiring().await, clock::now());
+        let items = self.expiring().await;
+        let now = clock::now();
         items.iter().filter_map(|item| item.finding(now)).collect()
     }
 
     /// `roo_expiry_seconds` in the Prometheus text format.
     pub(super) async fn expiry_gauge(&self, rights: &Rights) -> String {
-        let (mut items, now) = (self.expiring().await, clock::now());
+        let certificates = self.certificates.in_use().into_iter();
+        let mut items: Vec<_> =
+            certificates.map(|(name, expiry)| Item { kind: Kind::Certificate, name, expiry }).collect();
+        items.extend(self.expiring().await);
+
+        let now = clock::now();
         items.retain(|item| match item.kind {
             Kind::Certificate => rights.may_list_certificate(&item.name),
             _ => rights.may_list(keys::ROUTE_PREFIX),
@@ -133,11 +137,10 @@ impl Monitor {
         header.into_iter().chain(items.iter().map(line)).collect()
     }
 
+    /// Everything but the server certificates.
     async fn expiring(&self) -> Vec<Item> {
-        let certificates = self.certificates.in_use().into_iter();
-        let mut items: Vec<_> =
-            certificates.map(|(name, expiry)| Item { kind: Kind::Certificate, name, expiry }).collect();
-        if items.iter().any(|item| self.certificates.is_internal(&item.name)) {
+        let mut items = Vec::new();
+        if self.certificates.uses_internal() {
             items.extend(self.internal_root().await);
         }
         items.extend(self.of_routes());
@@ -159,16 +162,15 @@ impl Monitor {
 
     /// The upstream client certificates that routes name, and for each origin the client CA and the list that expire first.
     fn of_routes(&self) -> Vec<Item> {
-        let (state, stored, mut items) = (self.routes.state(), self.expiry.client_certificates.facts(), Vec::new());
-        if !stored.is_empty() {
-            let named = |rule: RuleKey| state.table.rule(&rule)?.tls.client_certificate.as_ref();
-            let used: BTreeSet<&String> = state.rules().filter_map(named).collect();
-            for (name, facts) in stored.iter().filter(|(name, _)| used.contains(name)) {
-                let expiry = Expiry::new(facts.not_before, facts.not_after, CLIENT_TLS_DAYS);
-                items.push(Item { kind: Kind::ClientCertificate, name: name.clone(), expiry });
-            }
+        let summary = self.routes.state().summary();
+        let stored = self.expiry.client_certificates.facts();
+
+        let mut items = Vec::new();
+        for (name, facts) in stored.iter().filter(|(name, _)| summary.client_certificates.contains(*name)) {
+            let expiry = Expiry::new(facts.not_before, facts.not_after, CLIENT_TLS_DAYS);
+            items.push(Item { kind: Kind::ClientCertificate, name: name.clone(), expiry });
         }
-        for (rule, all) in state.table.client_tls_validities() {
+        for (rule, all) in &summary.client_tls {
             for (is_list, kind) in [(false, Kind::ClientCa as fn(String) -> Kind), (true, Kind::RevocationList)] {
                 let first = all.iter().filter(|it| it.is_revocation_list == is_list).min_by_key(|it| it.not_after);
                 items.extend(first.map(|it| {

@@ -8,7 +8,7 @@ use roo_route::RuleKey;
 use serde::{Deserialize, Serialize};
 
 use super::calls::{self, Node};
-use super::status::{RouteState, Status, Statuses};
+use super::status::{RouteState, Rules, Status, Statuses};
 use super::{Monitor, Selection};
 use crate::model::Id;
 use crate::model::check::Check;
@@ -71,7 +71,7 @@ impl From<UpstreamView> for Instance {
 impl Monitor {
     /// The health of one rule, and which of its instances were contacted.
     pub(crate) async fn instances(&self, rule: String) -> RouteHealth {
-        let statuses = self.statuses(&Selection::Rule(rule.clone())).await;
+        let statuses = self.statuses(&Selection::Rule(rule.clone()), Rules::named([&rule])).await;
         let contacted = calls::ask_all::<Vec<String>>(&self.store, CONTACTED_TOPIC, &rule, calls::TIMEOUT);
         let (mut health, contacted) = tokio::join!(self.health(std::slice::from_ref(&rule), &statuses), contacted);
         let mut health = health.remove(0);

@@ -39,7 +39,7 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use roo_kv::{NodeId, Store};
-use roo_proxy::Control;
+use roo_proxy::{Control, ProblemCandidates};
 use serde::{Deserialize, Serialize};
 
 use super::Feature;
@@ -65,6 +65,7 @@ pub(crate) struct Monitor {
     control: Control,
     pub(crate) routes: RouteCache,
     problems: Problems,
+    problem_candidates: Mutex<ProblemCandidates>,
     pub(crate) certificates: CertificateBook,
     expiry: expiry::Sources,
     swarm: Option<SwarmState>,
@@ -105,6 +106,7 @@ impl Monitor {
             control: context.control.clone(),
             routes: routes.clone(),
             problems: context.problems.clone(),
+            problem_candidates: Mutex::default(),
             certificates: certs.certificates.clone(),
             expiry: expiry::Sources::new(api, certs),
             scaled: discovery.scaled.clone(),

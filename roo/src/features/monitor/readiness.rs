@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::calls::NodeResponses;
 use super::status::decide::decide;
-use super::status::{Statuses, Unready};
+use super::status::{Rules, Statuses, Unready};
 use super::{Monitor, Selection, calls};
 use crate::features::discovery::docker::SOURCE_PREFIX;
 use crate::features::discovery::docker::deployment::Deployments;
@@ -108,15 +108,14 @@ impl Monitor {
         let lists: BTreeSet<_> = reports().filter_map(|report| report.rules.as_ref()).collect();
         let mut rules: BTreeSet<&String> = lists.iter().copied().flatten().map(|(rule, _)| rule).collect();
         rules.extend(reports().flat_map(|report| report.docker.by_rule.keys().chain(report.checks.keys())));
-        let mut statuses = self.statuses(&Selection::Prefixes(rules.iter().copied().cloned().collect())).await;
-        statuses.shows_services = true;
+        let statuses = self.statuses(&Selection::All, Rules::named(rules.iter().copied())).await;
         let wait = |cause: String| {
             Unready::Waiting(
                 Problem { cause, fix: String::new() }.without(statuses.missing_quorum().as_ref()).to_string(),
             )
         };
 
-        let certificate = self.certificate_of_name(&statuses, target.host()).await;
+        let certificate = self.certificate_of_name(target.host()).await;
         let (ready, unready) = decide_rules(&rules, &answers, &statuses, certificate.as_ref());
 
         let is_of_swarm = |rule: &&String| {

@@ -5,7 +5,7 @@ use roo_kv::{Peers, Phase, Status};
 use super::Monitor;
 use super::finding::Finding;
 use super::finding::Severity::Error;
-use crate::features::discovery::docker::{SOURCE_PREFIX, SwarmState};
+use crate::features::discovery::docker::SwarmState;
 use crate::features::routes::State;
 use crate::model::check::Check;
 
@@ -31,12 +31,11 @@ impl Monitor {
             return None;
         }
         let is_task = matches!(&self.settings.peers, Peers::Dns { name, .. } if name.starts_with("tasks."));
-        let has_service_routes =
-            || routes.routes.iter().any(|(_, stored)| stored.source().is_some_and(|it| it.starts_with(SOURCE_PREFIX)));
+        let has_service_routes = routes.summary().has_swarm_routes;
         // `--swarm` alone also follows plain containers, and a task without it may be meant to read nothing.
         let is_expected = match self.swarm {
-            Some(_) => is_task || has_service_routes(),
-            None => is_task && has_service_routes(),
+            Some(_) => is_task || has_service_routes,
+            None => is_task && has_service_routes,
         };
         is_expected.then(|| {
             Finding::new(

@@ -7,16 +7,18 @@ use super::accepted::Acceptances;
 use super::finding::{Finding, Severity};
 use crate::features::discovery::docker::service_of;
 use crate::model::check::Check;
-use crate::store::keys;
 
 impl Monitor {
     /// The forward auth services that may scale to zero. A subrequest does not wake a service.
     pub(super) fn sleeping_auth_services(&self) -> Vec<Finding> {
         let mut scaled = self.scaled.services();
         scaled.retain(|_, status| status.min == 0);
-        let (state, mut first_rules) = (self.routes.state(), BTreeMap::new());
-        for rule in state.routes.keys().filter(|_| !scaled.is_empty()).filter_map(|key| keys::rule_of(key.as_str())) {
-            let auth = state.table.rule(&rule).and_then(|route| route.settings().auth.as_ref()?.forward.as_ref());
+        let state = self.routes.state();
+        let summary = state.summary();
+
+        let mut first_rules = BTreeMap::new();
+        for rule in summary.rules_with_forward_auth.iter().filter(|_| !scaled.is_empty()) {
+            let auth = state.table.rule(rule).and_then(|route| route.settings().auth.as_ref()?.forward.as_ref());
             if let Some(service) = auth.and_then(|auth| service_of(&auth.url.destination))
                 && scaled.contains_key(&service)
             {

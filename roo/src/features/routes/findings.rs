@@ -20,7 +20,7 @@ const OPENINGS_MAX: usize = 20;
 const OPEN: &str = "open";
 pub(crate) const SCRIPT: &str = "script";
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct RouteFinding {
     /// `None` if it is about `policy` itself.
     pub(crate) rule: Option<RuleKey>,
@@ -112,15 +112,17 @@ impl From<PolicyFinding> for RouteFinding {
 impl State {
     /// The findings of all policies and routes.
     pub(crate) async fn findings(&self) -> Vec<RouteFinding> {
-        let ineffective = self.exception_findings(None).await.ineffective;
-        let mut all = self.table_findings();
-        all.extend(ineffective.into_iter().map(RouteFinding::from));
-        all.extend(self.useless_allow_addresses());
+        let summary = self.summary();
+        let mut all = summary.findings.clone();
+        // These depend on files, which change without the table.
+        if summary.has_excepted_paths {
+            all.extend(self.exception_findings(None).await.ineffective.into_iter().map(RouteFinding::from));
+        }
         all
     }
 
     /// A write warns of these among its other values. The site stays open afterwards, so they are findings too.
-    fn useless_allow_addresses(&self) -> impl Iterator<Item = RouteFinding> {
+    pub(super) fn useless_allow_addresses(&self) -> impl Iterator<Item = RouteFinding> {
         let rules = self.rules().filter(|rule| self.table.rule(rule).is_some_and(has_useless_allow_addresses));
         rules.map(|rule| {
             RouteFinding::of_host(&rule, format!("route {rule} {USELESS_ALLOW_ADDRESSES}"), USE_ALLOW_CLIENTS)

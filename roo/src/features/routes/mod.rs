@@ -27,6 +27,7 @@ pub(crate) mod secrets;
 mod state;
 pub(crate) mod stopped;
 pub(crate) mod suggest;
+mod summary;
 mod table_builder;
 mod validate;
 pub(crate) mod value;
@@ -183,6 +184,7 @@ pub(crate) fn publish(
                 wanted.send_replace(builder.names.clone());
             }
             *state = builder.state.clone();
+            state.summary = Arc::default();
         });
         page_sender.send_replace(Some(builder.state.routes.clone()));
     };

@@ -12,6 +12,7 @@ paths:
       x-access: key
       parameters:
         - {name: search, in: query, description: "Part of the rule, source, a destination or a policy name.", schema: {type: string}}
+        - {name: host, in: query, description: "Only the routes of this host, such as `shop.example`.", schema: {type: string}}
         - {$ref: Limit}
         - {$ref: Cursor}
         - {name: traffic, in: query, description: "Add `traffic`, `health`, `status` and `url`; `limit` is then at most 200.", schema: {type: boolean}}

@@ -10,6 +10,7 @@ use roo_route::{HostName, Route, RuleKey, ShellWord};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
+use super::summary::SummarySlot;
 use super::{RouteFinding, Routes, Stored, literals};
 use crate::features::routes::model::{InheritedProtection, Route as Row};
 use crate::store::keys;
@@ -33,6 +34,7 @@ pub(crate) struct State {
     /// Has the accepted findings. `None` without a node.
     pub(super) store: Option<Store>,
     pub(super) revisions: Revisions,
+    pub(super) summary: SummarySlot,
 }
 
 /// One named policy in the store.
@@ -150,7 +152,8 @@ impl State {
     pub(crate) async fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> [Vec<String>; 2] {
         let mut findings = self.findings().await;
         findings.retain(|finding| !self.is_accepted(finding));
-        let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
+        let summary = self.summary();
+        let closed = summary.closed.iter().filter(|(key, _)| shown(key)).map(|(_, warning)| warning.clone());
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
         let found = findings.into_iter().filter(|finding| finding.is_shown(&shown));
@@ -164,7 +167,7 @@ impl State {
     }
 
     /// The routes that are closed or reserved, each with its warning.
-    pub(crate) fn all_closed(&self) -> impl Iterator<Item = (&Key, String)> {
+    pub(super) fn all_closed(&self) -> impl Iterator<Item = (&Key, String)> {
         let has_host_policies = self.table.policies_with_hosts().next().is_some();
         let may_be_closed = move |stored: &Stored| {
             has_host_policies

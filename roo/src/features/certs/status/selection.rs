@@ -1,5 +1,7 @@
 //! Selects certificate names: by search and state, and those with a problem.
 
+use std::collections::BTreeSet;
+
 use roo_acme::Attempts;
 
 use super::{CertificateBook, Standing, is_imported};
@@ -30,16 +32,37 @@ impl CertificateBook {
         names
     }
 
+    /// The names that wait for a certificate and have had no failed order, among `names` or among all.
+    pub(crate) async fn waiting(&self, names: Option<&BTreeSet<String>>, vault: &Vault) -> Vec<String> {
+        let mut failed = self.failed(vault).await;
+        let mut names = Vec::from_iter(names.cloned().unwrap_or_else(|| self.candidates().names.clone()));
+        names.retain(|name| {
+            self.is_wanted(name) && self.standing_after(name, failed.remove(name), None).state() == "waiting"
+        });
+        names
+    }
+
     /// The names in use whose certificate fails, waits for a rate limit, expires soon, has expired, is revoked or cannot be ordered.
     pub(crate) async fn problems(&self, vault: &Vault) -> Vec<CertificateProblem> {
+        self.problems_among(None, vault).await
+    }
+
+    /// The [`CertificateBook::problems`] of `names`, or of all names.
+    pub(crate) async fn problems_among(
+        &self,
+        names: Option<&BTreeSet<String>>,
+        vault: &Vault,
+    ) -> Vec<CertificateProblem> {
         let mut failed = self.failed(vault).await;
-        let wanted = self.wanted.borrow().clone();
-        let (mut problems, mut unrouted, now) = (Vec::new(), self.in_use(), clock::now());
-        unrouted.retain(|(name, expiry)| expiry.is_due(now) && !wanted.contains_key(name));
-        for name in unrouted.iter().map(|(name, _)| name).chain(wanted.keys()) {
-            // Most names are healthy, which takes no read of the store to see.
+        let mut names =
+            names.cloned().unwrap_or_else(|| self.candidates().names.iter().chain(failed.keys()).cloned().collect());
+        names.retain(|name| self.is_wanted(name) || self.is_expiring_in_use(name));
+
+        let mut problems = Vec::new();
+        for name in &names {
+            // Seeing that a name is healthy takes no read of the store.
             let known = self.standing_after(name, failed.remove(name), None);
-            if self.describe(&known).is_none() && self.held(name, &known).is_none() {
+            if !self.has_problem(name, &known) {
                 continue;
             }
             let standing = self.standing(name, vault).await;
@@ -52,6 +75,15 @@ impl CertificateBook {
             }));
         }
         problems
+    }
+
+    pub(super) fn has_problem(&self, name: &str, standing: &Standing<'_>) -> bool {
+        self.describe(standing).is_some() || self.held(name, standing).is_some()
+    }
+
+    fn is_expiring_in_use(&self, name: &str) -> bool {
+        let is_due = self.facts(name).is_some_and(|facts| Expiry::of_server_certificate(&facts).is_due(clock::now()));
+        is_due && self.is_in_use(name) && self.served_by(name).is_none()
     }
 
     fn describe(&self, standing: &Standing<'_>) -> Option<String> {

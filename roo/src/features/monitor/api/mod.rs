@@ -13,6 +13,7 @@ pub(crate) mod notify;
 mod readiness;
 pub(crate) mod requests;
 mod route_list;
+mod route_query;
 
 use std::sync::Arc;
 

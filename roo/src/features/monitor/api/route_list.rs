@@ -1,4 +1,4 @@
-//! `GET /roo/v1/routes`: the list of routes, with their status and traffic.
+//! `GET /roo/v1/routes`: the list of routes, with their status and traffic. It chooses the page before it computes those.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -7,93 +7,15 @@ use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use roo_kv::Key;
 use roo_route::{HostPattern, RuleKey};
-use serde::Deserialize;
 
+use super::route_query::{Column, ListQuery, Listed, Listing, text_in};
 use super::{MonitorApi, Shared};
-use crate::api::{ApiError, InQuery, Json, Rights, query};
-use crate::features::monitor::Selection;
+use crate::api::{ApiError, InQuery, Json, Rights};
 use crate::features::monitor::api::monitor;
-use crate::features::monitor::status::{RouteState, Statuses, rule_in as name};
-use crate::features::monitor::traffic::Ranking;
-use crate::features::routes::Stored;
+use crate::features::monitor::status::{Rules, rule_in};
 use crate::features::routes::api::routes::{CURSOR, TOTAL};
 use crate::features::routes::model::Route;
-
-/// `?search=&limit=&cursor=&traffic=&sort=&status=&order=&reverse=&offset=`.
-#[derive(Debug, Deserialize)]
-pub(crate) struct ListQuery {
-    #[serde(default)]
-    search: String,
-    limit: Option<usize>,
-    #[serde(default)]
-    cursor: String,
-    #[serde(default, deserialize_with = "query::flag")]
-    traffic: bool,
-    sort: Option<Ranking>,
-    /// States, separated by commas.
-    #[serde(default)]
-    status: String,
-    order: Option<Column>,
-    #[serde(default, deserialize_with = "query::flag")]
-    reverse: bool,
-    #[serde(default)]
-    offset: usize,
-}
-
-impl ListQuery {
-    fn is_reordered(&self) -> bool {
-        self.order.is_some() || self.reverse
-    }
-
-    /// Refuses the orders and ways of paging that exclude each other.
-    fn check_paging(&self) -> Result<(), ApiError> {
-        if self.is_reordered() && (self.sort.is_some() || !self.cursor.is_empty()) {
-            let message = "`order` and `reverse` page by `offset`; leave out `cursor` and `sort`";
-            return Err(ApiError::bad_request("bad-query", message));
-        }
-        if self.sort.is_some() && !self.cursor.is_empty() {
-            return Err(ApiError::bad_request("bad-query", "a sorted list has one page; leave out `cursor` or `sort`"));
-        }
-        Ok(())
-    }
-}
-
-/// Texts are in ascending order; the worst status and the highest count come first.
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Column {
-    Rule,
-    Status,
-    Destination,
-    Source,
-    Requests,
-    Errors,
-}
-
-fn sort_by_column(found: &mut [(&Key, &Stored)], column: Column, statuses: &Statuses) {
-    match column {
-        Column::Rule => {}
-        Column::Status => found.sort_by_cached_key(|(key, _)| statuses.of(name(key)).verdict.state),
-        Column::Destination => found.sort_by_cached_key(|(_, stored)| stored.route().and_then(|it| it.urls().next())),
-        Column::Source => found.sort_by_cached_key(|(_, stored)| stored.source().map(str::to_owned)),
-        Column::Requests => {
-            found.sort_by_cached_key(|(key, _)| Reverse(statuses.seen(name(key)).map_or(0, |it| it.requests)))
-        }
-        Column::Errors => {
-            found.sort_by_cached_key(|(key, _)| Reverse(statuses.seen(name(key)).map_or(0, |it| it.errors)))
-        }
-    }
-}
-
-fn states_in(text: &str) -> Result<Vec<&str>, ApiError> {
-    let known = RouteState::ALL.map(RouteState::as_str);
-    let states = Vec::from_iter(text.split(',').filter(|it| !it.is_empty()));
-    if let Some(unknown) = states.iter().find(|state| !known.contains(*state)) {
-        let message = format!("{} is not a status; use one of {}", crate::input::quote(unknown), known.join(", "));
-        return Err(ApiError::bad_request("bad-query", message));
-    }
-    Ok(states)
-}
+use crate::store::keys;
 
 /// `GET /roo/v1/routes`: those that the caller may read.
 pub(crate) async fn list(
@@ -102,53 +24,23 @@ pub(crate) async fn list(
     query: InQuery<ListQuery>,
 ) -> Result<(HeaderMap, Json<Vec<Route>>), ApiError> {
     let Query(query) = query?;
-    if query.limit == Some(0) {
-        return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
-    }
-    let states = states_in(&query.status)?;
-    query.check_paging()?;
-    let is_reordered = query.is_reordered();
-    let ListQuery { search, limit, cursor, traffic, sort, order, reverse, offset, .. } = query;
-    let limit = if traffic { Some(monitor::page_limit(limit)?) } else { limit };
+    let limit = if query.traffic { monitor::page_limit(query.limit)? } else { query.limit.unwrap_or(usize::MAX) };
+    let listing = Listing::new(&api, &rights, &query).await?;
+    let (mut headers, mut rows) = page(&listing, &query, limit);
 
-    let statuses = match traffic || order.is_some() || !states.is_empty() {
-        true => Some(api.monitor.statuses(&Selection::readable(rights.read.prefixes())).await),
-        false => None,
-    };
-
-    let state = statuses.as_ref().map_or_else(|| api.routes.state(), |it| it.state.clone());
-    let search = search.to_lowercase();
-    let mut found: Vec<(&Key, &Stored)> = (state.routes.iter())
-        .filter(|(key, stored)| rights.may_read(key.as_str()) && matches(&search, key, stored))
-        .collect();
-    if let Some(statuses) = &statuses {
-        found.retain(|(key, _)| states.is_empty() || states.contains(&statuses.of(name(key)).verdict.state.as_str()));
-        sort_by_column(&mut found, order.unwrap_or(Column::Rule), statuses);
+    let mut statuses = listing.statuses;
+    if statuses.is_none() && (query.traffic || query.order.is_some()) {
+        let rules = Rules::named(rows.iter().map(|row| &row.rule));
+        statuses = Some(api.monitor.statuses(&listing.scope, rules).await);
     }
-    if reverse {
-        found.reverse();
-    }
-    let start = found.partition_point(|(key, _)| !cursor.is_empty() && name(key) <= cursor.as_str());
-    if let Some(ranking) = sort {
-        let scores = api.monitor.scores(ranking).await;
-        found[start..].sort_by_cached_key(|(key, _)| Reverse(scores.get(name(key))));
-    }
-
-    let rest = &found[start.saturating_add(offset).min(found.len())..];
-    let page = &rest[..rest.len().min(limit.unwrap_or(usize::MAX))];
-    let mut headers = HeaderMap::from_iter([(TOTAL, found.len().into())]);
-    if let Some((last, _)) = page.last().filter(|_| page.len() < rest.len() && sort.is_none() && !is_reordered)
-        && let Ok(next) = name(last).parse()
-    {
-        headers.insert(CURSOR, next);
-    }
-
-    let mut rows: Vec<Route> = page.iter().map(|(key, stored)| state.row(key, stored)).collect();
     for row in &mut rows {
         row.status = statuses.as_ref().map(|statuses| statuses.of(&row.rule).summary());
     }
-    if traffic && let Some(statuses) = &statuses {
-        add_urls(&api, &mut rows);
+
+    if query.traffic
+        && let Some(statuses) = &statuses
+    {
+        rows.iter_mut().for_each(|row| add_url(&api, row));
         monitor::add_traffic(&api, statuses, &mut rows, &mut headers).await;
     } else {
         // With `traffic`, the status has these causes, from all nodes.
@@ -157,31 +49,68 @@ pub(crate) async fn list(
     Ok((headers, Json(rows)))
 }
 
-fn add_urls(api: &MonitorApi, rows: &mut [Route]) {
-    for row in rows {
-        let rule = row.rule.parse::<RuleKey>().ok();
-        row.url = rule.and_then(|rule| url(&rule, api.monitor.settings.public_port(rule.origin.scheme)));
+/// The paging headers and the rows.
+fn page(listing: &Listing<'_>, query: &ListQuery, limit: usize) -> (HeaderMap, Vec<Route>) {
+    let (total, routes) = in_order(listing, query);
+    let is_before_cursor = |(key, _): &Listed<'_>| !query.cursor.is_empty() && rule_in(key) <= query.cursor.as_str();
+    let mut rest = routes.skip_while(is_before_cursor).skip(query.offset);
+    let rows: Vec<Route> = rest.by_ref().take(limit).map(|(key, stored)| listing.state.row(key, stored)).collect();
+
+    let mut headers = HeaderMap::from_iter([(TOTAL, total.into())]);
+    let has_cursor = query.sort.is_none() && !query.is_reordered() && rest.next().is_some();
+    if let Some(last) = rows.last().filter(|_| has_cursor)
+        && let Ok(next) = last.rule.parse()
+    {
+        headers.insert(CURSOR, next);
     }
+    (headers, rows)
+}
+
+/// How many routes match, and those routes. Without a filter, the orders by rule and by traffic read only what is taken.
+fn in_order<'a>(listing: &'a Listing<'_>, query: &ListQuery) -> (usize, Box<dyn Iterator<Item = Listed<'a>> + 'a>) {
+    let is_by_key_or_score = !matches!(query.order, Some(Column::Status | Column::Destination | Column::Source));
+    if listing.is_unfiltered() && is_by_key_or_score && !query.reverse {
+        let unused = listing.state.routes.iter().filter(move |(key, _)| listing.score_of(key) == 0);
+        return (listing.state.routes.size(), Box::new(busiest(listing).into_iter().chain(unused)));
+    }
+
+    let mut found: Vec<Listed<'a>> = listing.readable().filter(|route| listing.matches(*route)).collect();
+    match query.order {
+        Some(Column::Status) => found.sort_by_cached_key(|(key, _)| listing.state_of(key)),
+        Some(column @ (Column::Destination | Column::Source)) => {
+            found.sort_by_cached_key(|(_, stored)| text_in(column, stored));
+        }
+        _ => found.sort_by_cached_key(|(key, _)| Reverse(listing.score_of(key))),
+    }
+    if query.reverse {
+        found.reverse();
+    }
+    (found.len(), Box::new(found.into_iter()))
+}
+
+/// The routes that have a score, the highest first.
+fn busiest<'a>(listing: &'a Listing<'_>) -> Vec<Listed<'a>> {
+    let scored = listing.scores.iter().flatten().filter(|(_, score)| **score > 0);
+    let stored_keys = scored.filter_map(|(rule, _)| Key::try_from(format!("{}{rule}", keys::ROUTE_PREFIX)).ok());
+
+    let mut routes: Vec<Listed<'a>> = stored_keys.filter_map(|key| listing.state.routes.get_key_value(&key)).collect();
+    routes.sort_by_cached_key(|&(key, _)| (Reverse(listing.score_of(key)), key));
+    routes
+}
+
+pub(super) fn add_url(api: &MonitorApi, row: &mut Route) {
+    let rule = row.rule.parse::<RuleKey>().ok();
+    row.url = rule.and_then(|rule| url(&rule, api.monitor.settings.public_port(rule.origin.scheme)));
 }
 
 /// Adds this node's errors of served directories to the rows that have no other error.
 async fn add_directory_errors(api: &MonitorApi, rows: &mut [Route]) {
-    let faults = api.control.directory_faults().await;
+    let rules = api.control.named_rules(rows.iter().filter_map(|row| row.rule.parse().ok()));
+    let faults = api.control.directory_faults(&rules).await;
     let mut causes: HashMap<_, _> = faults.into_iter().map(|(rule, cause, _)| (rule, cause)).collect();
     for row in rows.iter_mut().filter(|row| row.error.is_none()) {
         row.error = causes.remove(row.rule.as_str());
     }
-}
-
-/// Whether the rule, its source, a destination or the name of a policy contains `search`, which is in lower case.
-fn matches(search: &str, key: &Key, stored: &Stored) -> bool {
-    let has = |text: &str| text.to_lowercase().contains(search);
-    search.is_empty()
-        || has(name(key))
-        || stored.source().is_some_and(has)
-        || stored.route().is_some_and(|route| {
-            route.urls().any(|url| has(&url)) || route.settings().policies.iter().any(|policy| has(&policy.to_string()))
-        })
 }
 
 /// The address at which a browser reaches a rule. Wildcards, TCP and UDP have none.

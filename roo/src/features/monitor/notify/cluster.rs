@@ -13,7 +13,7 @@ use super::reporter::{Poll, Reporter};
 use super::routes::rule_of;
 use super::{Notifier, QUEUED};
 use crate::features::monitor::attention::Attention;
-use crate::features::monitor::status::{RouteState, Status};
+use crate::features::monitor::status::{RouteState, Rules, Status};
 use crate::features::monitor::{Monitor, Selection, now_millis};
 use crate::features::routes::{State, Stored};
 use crate::model::check::Check;
@@ -115,11 +115,11 @@ async fn poll(monitor: &Monitor, outbox: &Outbox) -> (Poll, HashMap<String, Stri
     let rules = findings.iter().filter_map(rule_of).chain(open()).filter(|rule| route(&statuses.state, rule).is_some());
     let mut routes: HashMap<String, Status> = rules.map(|rule| (rule.to_owned(), statuses.of(rule))).collect();
 
-    // Among many routes, the nodes leave out the healthy ones unless they are asked for them.
+    // The nodes leave out healthy routes unless they are asked for them.
     let seems_healthy = |rule: &&str| routes.get(*rule).is_some_and(|status| !status.verdict.state.is_outage());
     let healthy: Vec<String> = open().filter(seems_healthy).map(str::to_owned).collect();
     if !healthy.is_empty() {
-        let statuses = monitor.statuses(&Selection::Prefixes(healthy.clone())).await;
+        let statuses = monitor.statuses(&Selection::Prefixes(healthy.clone()), Rules::named(&healthy)).await;
         ended = statuses.time;
         routes.extend(healthy.into_iter().map(|rule| (rule.clone(), statuses.of(&rule))));
     }

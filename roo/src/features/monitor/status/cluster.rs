@@ -1,15 +1,16 @@
 //! Asks all nodes for their facts, and adds them up.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use roo_docker::Outage;
 use roo_kv::{CallError, NodeId, Store};
 use tokio::time::Instant;
 
-use super::node::{self, NodeFacts, NodeResponse, Seen};
-use super::reports;
+use super::node::{self, NodeFacts, NodeResponse, Question, Rules, Seen};
+use super::{NAMED_RULES_MAX, reports};
 use crate::features::monitor::Selection;
 use crate::features::monitor::calls::{self, Node, NodeResponses};
 use crate::features::monitor::finding::Finding;
@@ -31,9 +32,12 @@ struct Received {
 }
 
 impl ClusterFacts {
-    pub(super) async fn collect(store: &Store, selection: &Selection) -> Self {
+    pub(super) async fn collect(store: &Store, question: &Question) -> Self {
         let mut responses =
-            calls::ask_each(store, calls::TIMEOUT, |node, timeout| ask(store, node, selection, timeout)).await;
+            calls::ask_each(store, calls::TIMEOUT, |node, timeout| ask(store, node, question, timeout)).await;
+        if matches!(question.rules, Rules::WithProblems) {
+            add_healthy_rules(store, &question.scope, &mut responses.answered).await;
+        }
         add_reports(store, &mut responses.answered).await;
         let now = Instant::now();
 
@@ -70,6 +74,36 @@ impl ClusterFacts {
     }
 }
 
+/// Asks each node about the rules that have a problem only on other nodes. Its successes may outdate their failures.
+async fn add_healthy_rules(store: &Store, scope: &Selection, answers: &mut [(Node, Received)]) {
+    let all = answers.iter().flat_map(|(_, received)| &received.facts.rules);
+    let suspects: BTreeSet<Arc<str>> =
+        all.filter(|(_, seen)| seen.is_suspect()).map(|(rule, _)| rule.clone()).collect();
+
+    let calls: Vec<_> =
+        answers.iter_mut().map(|(node, received)| received.add_missing(store, node.id, scope, &suspects)).collect();
+    join_all(calls).await;
+}
+
+impl Received {
+    /// If the call fails, the node counts as one that has had no request for those rules.
+    async fn add_missing(&mut self, store: &Store, node: NodeId, scope: &Selection, rules: &BTreeSet<Arc<str>>) {
+        let missing = rules.iter().filter(|rule| !self.facts.rules.contains_key(*rule)).take(NAMED_RULES_MAX);
+        let missing: BTreeSet<String> = missing.map(ToString::to_string).collect();
+        if missing.is_empty() {
+            return;
+        }
+
+        let question = Question { scope: scope.clone(), rules: Rules::Named(missing) };
+        let Ok(later) = ask(store, node, &question, calls::TIMEOUT).await else { return };
+
+        let elapsed = (later.at - self.at).as_millis() as u64;
+        self.facts.rules.values_mut().for_each(|seen| seen.recent.add_age(elapsed));
+        self.facts.rules.extend(later.facts.rules);
+        self.at = later.at;
+    }
+}
+
 /// Adds each node's reports about the rules that have failures on any node.
 async fn add_reports(store: &Store, answers: &mut [(Node, Received)]) {
     let mut is_failing = BTreeMap::<Arc<str>, bool>::new();
@@ -89,7 +123,12 @@ async fn add_reports(store: &Store, answers: &mut [(Node, Received)]) {
     }
 }
 
-async fn ask(store: &Store, node: NodeId, selection: &Selection, timeout: Duration) -> Result<Received, CallError> {
-    let response: NodeResponse = calls::ask(store, node, node::TOPIC, selection, timeout).await?;
+async fn ask(store: &Store, node: NodeId, question: &Question, timeout: Duration) -> Result<Received, CallError> {
+    let response: NodeResponse = match calls::ask(store, node, node::TOPIC, question, timeout).await {
+        Err(CallError::UnknownTopic { .. }) => {
+            calls::ask(store, node, node::PREVIOUS_TOPIC, &question.to_selection(), timeout).await?
+        }
+        response => response?,
+    };
     Ok(Received { facts: response.into(), at: Instant::now() })
 }

@@ -13,6 +13,9 @@
 //! 5. The route list, the attention list and notifications render that result. No code parses a message.
 //!    `notify/histories_test.rs` runs generated days through these steps.
 //!
+//! A view names the [`Rules`] that it shows, and no step does work for other rules. The attention list asks for the rules with
+//! problems, which each node finds among the candidates that its proxy keeps.
+//!
 //! A node with failures also fetches the other nodes' counts every 5 s, and forgets the failures that those counts have
 //! outdated. So a restart of another node does not bring the failures back.
 
@@ -35,13 +38,14 @@ use roo_route::{HostPattern, Route, RuleKey, Scheme};
 use self::cluster::ClusterFacts;
 use self::decide::{Closed, Facts, ServiceOutage, decide};
 pub(crate) use self::decide::{Status, Unready};
+use self::node::Question;
 #[cfg(test)]
 pub(super) use self::node::Recent;
-pub(crate) use self::node::{ITEMS_MAX, Seen};
+pub(crate) use self::node::{ITEMS_MAX, Rules, Seen};
 use self::outcomes::Outcomes;
 pub(super) use self::reports::learn_from_other_nodes;
 use self::standby::Standby;
-pub(crate) use self::state::RouteState;
+pub(crate) use self::state::{Level, RouteState};
 use super::attention::PORT_FIX;
 use super::calls::{self, NodeResponses};
 use super::finding::{Finding, Severity};
@@ -56,13 +60,32 @@ use crate::store::keys;
 
 /// The further routes that the finding of a service names.
 const ROUTES_NAMED_MAX: usize = 5;
+/// Keeps a question below the size limit of calls.
+const NAMED_RULES_MAX: usize = 2000;
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     reports::serve(monitor);
     standby::serve(monitor);
-    calls::serve(monitor, node::TOPIC, |monitor, selection: Selection| async move {
-        node::NodeResponse::from(monitor.own_facts(&selection).await)
+    calls::serve(monitor, node::TOPIC, |monitor, question: Question| async move {
+        node::NodeResponse::from(monitor.own_facts(&question).await)
     });
+    calls::serve(monitor, node::PREVIOUS_TOPIC, |monitor, scope: Selection| async move {
+        node::NodeResponse::from(monitor.own_facts(&Question { scope, rules: Rules::All }).await)
+    });
+}
+
+impl Rules {
+    /// These rules; or all, if they are too many to name in a call.
+    pub(crate) fn named(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let names: BTreeSet<String> = names.into_iter().take(NAMED_RULES_MAX + 1).map(Into::into).collect();
+        if names.len() > NAMED_RULES_MAX { Self::All } else { Self::Named(names) }
+    }
+
+    /// The hosts of named rules.
+    fn hosts(&self) -> Option<BTreeSet<String>> {
+        let Self::Named(names) = self else { return None };
+        Some(names.iter().filter_map(|name| Some(name.parse::<RuleKey>().ok()?.origin.host.to_string())).collect())
+    }
 }
 
 /// The facts of all nodes at one moment.
@@ -76,7 +99,7 @@ pub(crate) struct Statuses {
     pub(super) certificates: BTreeMap<String, Finding>,
     pub(super) docker: Report,
     /// Whether the caller may read about Docker's services.
-    pub(super) shows_services: bool,
+    shows_services: bool,
     /// When the nodes' facts were complete, in Unix milliseconds.
     pub(super) time: u64,
     seen: HashMap<Arc<str>, Seen>,
@@ -91,21 +114,24 @@ pub(crate) struct Statuses {
 }
 
 impl Monitor {
-    pub(crate) async fn statuses(&self, selection: &Selection) -> Statuses {
+    /// The result knows the status only of `rules`, which must be within `scope`.
+    pub(crate) async fn statuses(&self, scope: &Selection, rules: Rules) -> Statuses {
         let store = &self.store;
+        let hosts = rules.hosts();
+        let question = Question { scope: scope.clone(), rules };
         let ClusterFacts { nodes, reporting_nodes, rules, ports, outages } =
-            ClusterFacts::collect(store, selection).await;
+            ClusterFacts::collect(store, &question).await;
         let time = now_millis();
 
         let state = self.routes.state();
-        let standbys = standby::ask(store, &state, selection).await;
+        let standbys = standby::ask(store, &state, &question).await;
         let others = outages.iter().map(|(outage, _)| outage.clone()).collect();
         let docker = SwarmState::report_with(self.swarm.as_ref(), store, &state, others).await;
 
         Statuses {
             quorum: self.wait_finding(&store.status()),
-            certificates: self.certificate_findings().await,
-            shows_services: *selection == Selection::All,
+            certificates: self.certificate_findings(hosts.as_ref()).await,
+            shows_services: *scope == Selection::All,
             outages: outages.into_iter().map(|(it, problem)| (it.service, (it.cause, problem))).collect(),
             down: docker.outages.iter().enumerate().map(|(place, it)| (it.service.to_lowercase(), place)).collect(),
             scaled: self.scaled.services().into_iter().map(|(name, status)| (name, status.state)).collect(),
@@ -122,7 +148,7 @@ impl Monitor {
 
     /// The certificate fact for a name that visitors use, which may be a customer domain or lie below a wildcard route. It is
     /// the finding about the certificate that serves the name, or else that none is there yet.
-    pub(super) async fn certificate_of_name(&self, statuses: &Statuses, host: &HostPattern) -> Option<Problem> {
+    pub(super) async fn certificate_of_name(&self, host: &HostPattern) -> Option<Problem> {
         let name = host.to_string();
         let (served, note) = match host {
             HostPattern::Exact(name) => {
@@ -134,7 +160,9 @@ impl Monitor {
             }
         };
 
-        let found = statuses.certificate_problem(served.as_ref().unwrap_or(&name));
+        let stored = served.clone().unwrap_or(name);
+        let findings = self.certificate_findings(Some(&BTreeSet::from([stored.clone()]))).await;
+        let found = certificate_problem(&findings, &stored);
         if found.is_some() || served.is_some() || !self.needs_certificates() {
             return found;
         }
@@ -148,16 +176,24 @@ impl Statuses {
         decide(self.facts(rule))
     }
 
-    pub(crate) fn seen(&self, rule: &str) -> Option<&Seen> {
-        self.seen.get(rule)
+    /// The rules that may be in a state with the level `error` or `warning`.
+    pub(crate) fn rules_with_problems(&self) -> BTreeSet<String> {
+        let paused = self.state.pauses.iter().map(|(target, _)| target.prefix());
+        let without_certificate = self.certificates.keys().map(|name| format!("{name}:"));
+        let routes = paused.chain(without_certificate).flat_map(|prefix| self.state.under(&prefix));
+
+        let mut rules = self.suspect_rules();
+        rules.extend(routes.map(|(key, _)| rule_in(key).to_owned()));
+        rules
     }
 
     /// The findings about rules, and the services whose outages they name, in lower case. The rules that have their state from
     /// one service share the finding of the first.
     pub(super) fn findings(&self, selection: &Selection) -> (Vec<Finding>, HashSet<String>) {
+        let suspects = self.suspect_rules();
         let mut found = Vec::<SharedFinding<'_>>::new();
         let mut places = HashMap::<(Option<Check>, String, RouteState), usize>::new();
-        for rule in self.suspect_rules().into_iter().filter(|rule| selection.includes(rule)) {
+        for rule in suspects.iter().filter(|rule| selection.includes(rule)) {
             for verdict in self.of(rule).reported() {
                 let Some(finding) = verdict.finding(rule) else { continue };
                 let place = match &verdict.service {
@@ -179,16 +215,17 @@ impl Statuses {
     }
 
     /// The rules that may have a problem. Most of many routes need no decision.
-    fn suspect_rules(&self) -> BTreeSet<&str> {
-        let stored = self.state.routes.iter().filter(|(_, stored)| stored.served.is_none() || !self.ports.is_empty());
-        let keys = stored.map(|(key, _)| key).chain(self.state.all_closed().map(|(key, _)| key));
+    fn suspect_rules(&self) -> BTreeSet<String> {
+        let summary = self.state.summary();
+        let mut keys: Vec<&Key> = summary.closed.iter().map(|(key, _)| key).chain(&summary.invalid_keys).collect();
+        if !self.ports.is_empty() {
+            keys.extend(self.state.routes.keys());
+        }
+
         let seen = self.seen.iter().filter(|(_, seen)| seen.is_suspect()).map(|(rule, _)| &**rule);
         let standbys = self.standbys.keys().map(|rule| &**rule);
-        keys.map(rule_in)
-            .chain(seen)
-            .chain(standbys)
-            .chain(self.docker.affected_rules.iter().map(String::as_str))
-            .collect()
+        let of_outages = self.docker.affected_rules.iter().map(String::as_str);
+        keys.into_iter().map(rule_in).chain(seen).chain(standbys).chain(of_outages).map(str::to_owned).collect()
     }
 
     /// A problem of each service whose labels are refused.
@@ -210,8 +247,7 @@ impl Statuses {
     pub(super) fn facts(&self, name: &str) -> Facts {
         let nodes = self.nodes.answered.len();
         let mut facts = Facts { rule: name.to_owned(), nodes, quorum: self.missing_quorum(), ..Facts::default() };
-        let key = Key::try_from(format!("{}{name}", keys::ROUTE_PREFIX)).ok();
-        let Some(stored) = key.and_then(|key| self.state.routes.get(&key)) else { return facts };
+        let Some(stored) = stored_route(&self.state, name) else { return facts };
 
         facts.seen = self.seen.get(name).cloned().unwrap_or_default();
         facts.seen.deployment.take_if(|_| !self.shows_services);
@@ -247,7 +283,7 @@ impl Statuses {
         facts.terminates_tls =
             if rule.transport.is_some() { route.terminates_tls() } else { rule.origin.scheme == Scheme::Https };
         if facts.terminates_tls {
-            facts.certificate = self.certificate_problem(&rule.origin.host.to_string());
+            facts.certificate = certificate_problem(&self.certificates, &rule.origin.host.to_string());
         }
 
         let seen = &mut facts.seen;
@@ -297,10 +333,14 @@ impl Statuses {
             self.ports.iter().find(|(kind, port, _)| kind == transport && Some(*port) == rule.origin.port)?;
         Some(Problem { cause: format!("a node cannot listen on port {port}: {error}"), fix: PORT_FIX.to_owned() })
     }
+}
 
-    fn certificate_problem(&self, name: &str) -> Option<Problem> {
-        self.certificates.get(name).filter(|finding| finding.severity == Severity::Error).map(Finding::problem)
-    }
+fn certificate_problem(findings: &BTreeMap<String, Finding>, name: &str) -> Option<Problem> {
+    findings.get(name).filter(|finding| finding.severity == Severity::Error).map(Finding::problem)
+}
+
+fn stored_route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {
+    state.routes.get(&Key::try_from(format!("{}{rule}", keys::ROUTE_PREFIX)).ok()?)
 }
 
 /// The finding of a rule, and the further rules that have the same state from the same service.
@@ -354,6 +394,7 @@ mod tests {
 
     #[test]
     fn messages_match_their_samples() {
-        crate::store::topic_samples::check::<Selection, node::NodeResponse>(node::TOPIC);
+        crate::store::topic_samples::check::<Question, node::NodeResponse>(node::TOPIC);
+        crate::store::topic_samples::check::<Selection, node::NodeResponse>(node::PREVIOUS_TOPIC);
     }
 }

@@ -1,10 +1,11 @@
 //! What only a node itself knows. It supplies all of it in one call.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use roo_docker::Outage;
+use roo_proxy::SelectedRules;
 use roo_proxy::evidence::{Millis, Report, Summary};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -17,8 +18,10 @@ use crate::features::monitor::{Monitor, Selection};
 use crate::model::check::Check;
 use crate::model::readiness::Problem;
 
-/// The question is a [`Selection`] and the answer the [`NodeResponse`].
-pub(super) const TOPIC: &str = "node-facts/2";
+/// The question is a [`Question`] and the answer the [`NodeResponse`].
+pub(super) const TOPIC: &str = "node-facts/3";
+/// The topic of 0.11.0. The question is a [`Selection`], and the answer has [`Rules::All`] of it.
+pub(super) const PREVIOUS_TOPIC: &str = "node-facts/2";
 /// These two keep an answer below the size limit of calls. Rules are left out from the healthiest on.
 pub(crate) const ITEMS_MAX: usize = 200;
 const RULE_BYTES_MAX: usize = 750 << 10;
@@ -28,6 +31,39 @@ const ERROR_BYTES_MAX: usize = 300 << 10;
 const PROXY_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) static IS_IN_CONTAINER: LazyLock<bool> = LazyLock::new(roo_docker::has_own_loopback);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Question {
+    /// What the caller may read.
+    pub(super) scope: Selection,
+    pub(super) rules: Rules,
+}
+
+/// The rules of a scope whose facts are needed.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Rules {
+    All,
+    /// At least those that have a problem.
+    WithProblems,
+    Named(BTreeSet<String>),
+}
+
+impl Question {
+    pub(super) fn includes(&self, rule: &str) -> bool {
+        match &self.rules {
+            Rules::Named(names) => names.contains(rule),
+            Rules::All | Rules::WithProblems => self.scope.includes(rule),
+        }
+    }
+
+    /// The narrowest selection that has its rules.
+    pub(super) fn to_selection(&self) -> Selection {
+        match &self.rules {
+            Rules::Named(names) => Selection::Prefixes(names.iter().cloned().collect()),
+            Rules::All | Rules::WithProblems => self.scope.clone(),
+        }
+    }
+}
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct NodeFacts {
@@ -53,9 +89,9 @@ pub(crate) struct Seen {
     pub(crate) deployment: Option<Deployment>,
     /// An instance has responded, or Roo responds itself.
     pub(super) is_contacted: bool,
-    /// The recent requests and 5xx responses.
-    pub(crate) requests: u64,
-    pub(crate) errors: u64,
+    /// The recent requests and 5xx responses. Only nodes of 0.11.0 read them.
+    pub(super) requests: u64,
+    pub(super) errors: u64,
     /// Always `None`. It keeps its place in the released message.
     pub(super) last_error: Option<(u16, String)>,
     /// A [`NodeResponse`] carries it separately.
@@ -187,34 +223,51 @@ impl NodeFacts {
 }
 
 impl Monitor {
-    pub(super) async fn own_facts(&self, selection: &Selection) -> NodeFacts {
+    pub(super) fn select_rules(&self, scope: &Selection, rules: &Rules) -> SelectedRules {
+        let mut selected = match rules {
+            Rules::Named(names) => return self.control.named_rules(names.iter().filter_map(|name| name.parse().ok())),
+            Rules::WithProblems => self.control.problem_candidates(&mut self.problem_candidates.lock()),
+            Rules::All => self.control.all_rules(),
+        };
+        selected.retain(|rule| scope.includes(rule));
+        selected
+    }
+
+    pub(super) async fn own_facts(&self, question: &Question) -> NodeFacts {
         let control = &self.control;
-        let reconnect = control.connect_to_failing_instances();
-        let (_, directories) = tokio::join!(timeout(PROXY_TIMEOUT, reconnect), control.directory_faults());
-        let mut facts = NodeFacts { findings: self.own_findings(selection), ..NodeFacts::default() };
+        let selected = self.select_rules(&question.scope, &question.rules);
+        tracing::debug!(rules = selected.count(), "collecting the facts of rules");
+
+        let reconnect = control.connect_to_failing_instances(&selected);
+        let (_, directories) = tokio::join!(timeout(PROXY_TIMEOUT, reconnect), control.directory_faults(&selected));
+        let mut facts = NodeFacts { findings: self.own_findings(&question.scope), ..NodeFacts::default() };
         let ports = self.failed_ports().into_iter();
         facts.ports = ports.map(|(kind, address, error)| (kind.to_owned(), address.port(), error)).collect();
         facts.outages = self.swarm.iter().flat_map(SwarmState::own_outages).take(ITEMS_MAX).collect();
 
         let problem = |(rule, cause, fix)| (rule, Problem { cause, fix });
         facts.set(directories.into_iter().map(problem), |seen, it| seen.files_root = Some(it));
-        facts.set(control.unavailable_routes().into_iter().map(problem), |seen, it| seen.unavailable = Some(it));
-        facts.set(control.unhealthy_routes(), |seen, is_down| seen.down_on = Some(is_down.into()));
-        let errors = control.instance_errors(*IS_IN_CONTAINER).into_iter();
+        let unavailable = control.unavailable_routes(&selected).into_iter();
+        facts.set(unavailable.map(problem), |seen, it| seen.unavailable = Some(it));
+        facts.set(control.unhealthy_routes(&selected), |seen, is_down| seen.down_on = Some(is_down.into()));
+        let errors = control.instance_errors(&selected, *IS_IN_CONTAINER).into_iter();
         facts.set(errors.map(problem), |seen, it| seen.instance_error = Some(it));
-        facts.set(control.contacted_routes().into_iter().map(|rule| (rule, ())), |seen, ()| seen.is_contacted = true);
-        facts.set(self.own_scores(Ranking::Requests), |seen, count| seen.requests = count);
-        facts.set(self.own_scores(Ranking::Errors), |seen, count| seen.errors = count);
+        let contacted = control.contacted_routes(&selected).into_iter();
+        facts.set(contacted.map(|rule| (rule, ())), |seen, ()| seen.is_contacted = true);
+        if matches!(question.rules, Rules::All) {
+            facts.set(self.own_scores(Ranking::Requests), |seen, count| seen.requests = count);
+            facts.set(self.own_scores(Ranking::Errors), |seen, count| seen.errors = count);
+        }
         if let Some(swarm) = &self.swarm {
             let deployments = swarm.deployments(false).await.by_rule.into_iter().map(|(rule, it)| (rule.into(), it));
             facts.set(deployments, |seen, it| seen.deployment = Some(it));
         }
 
         // These come last, since their ages are compared with those of other nodes.
-        facts.set(control.expired_ejections(), |seen, age| seen.recent.expired_ejection_age = Some(age));
-        facts.set(control.route_evidence(), |seen, summary| seen.recent.evidence = vec![summary]);
+        facts.set(control.expired_ejections(&selected), |seen, age| seen.recent.expired_ejection_age = Some(age));
+        facts.set(control.route_evidence(&selected), |seen, summary| seen.recent.evidence = vec![summary]);
 
-        let mut rules: Vec<_> = facts.rules.drain().filter(|(rule, _)| selection.includes(rule)).collect();
+        let mut rules: Vec<_> = facts.rules.drain().filter(|(rule, _)| question.includes(rule)).collect();
         rules.sort_unstable_by(|(a, own), (b, other)| (other.is_suspect(), a).cmp(&(own.is_suspect(), b)));
         let mut bytes = 0;
         for (rule, mut seen) in rules {

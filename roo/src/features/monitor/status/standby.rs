@@ -7,7 +7,8 @@ use roo_kv::Store;
 use roo_proxy::StandbyProblem;
 use serde::{Deserialize, Serialize};
 
-use super::node::{IS_IN_CONTAINER, ITEMS_MAX};
+use super::node::{IS_IN_CONTAINER, ITEMS_MAX, Question, Rules};
+use super::stored_route;
 use crate::features::monitor::{Monitor, Selection, calls};
 use crate::features::routes::State;
 use crate::model::readiness::Problem;
@@ -35,8 +36,9 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 }
 
 fn own_answer(monitor: &Monitor, selection: &Selection) -> Answer {
-    let problems = monitor.control.standby_problems(*IS_IN_CONTAINER);
-    let selected = problems.into_iter().filter(|(rule, _)| selection.includes(rule)).take(RULES_MAX);
+    // Every rule with a standby is among them.
+    let rules = monitor.select_rules(selection, &Rules::WithProblems);
+    let selected = monitor.control.standby_problems(&rules, *IS_IN_CONTAINER).into_iter().take(RULES_MAX);
 
     let mut answer = Answer::new();
     for (rule, problem) in selected {
@@ -53,14 +55,19 @@ fn own_answer(monitor: &Monitor, selection: &Selection) -> Answer {
 }
 
 /// The worst that any node sees, for each standby that is not ready.
-pub(super) async fn ask(store: &Store, state: &State, selection: &Selection) -> HashMap<Arc<str>, Standby> {
+pub(super) async fn ask(store: &Store, state: &State, question: &Question) -> HashMap<Arc<str>, Standby> {
     let mut worst = HashMap::<Arc<str>, Standby>::new();
-    let mut routes = state.routes.iter().filter_map(|(_, stored)| stored.route());
-    if routes.all(|route| route.standby.is_empty()) {
+    let has_standbys = match &question.rules {
+        Rules::Named(names) => {
+            names.iter().filter_map(|name| stored_route(state, name)?.route()).any(|route| !route.standby.is_empty())
+        }
+        Rules::All | Rules::WithProblems => state.summary().has_standbys,
+    };
+    if !has_standbys {
         return worst;
     }
 
-    let answers = calls::ask_all::<Answer>(store, TOPIC, selection, calls::TIMEOUT).await;
+    let answers = calls::ask_all::<Answer>(store, TOPIC, &question.to_selection(), calls::TIMEOUT).await;
     for (rule, standby) in answers.answered.into_iter().flat_map(|(_, answer)| answer) {
         let known = worst.entry(rule).or_default();
         *known = standby.max(std::mem::take(known));

@@ -25,8 +25,9 @@ export function routeStatus(route) {
 
 /** The list item of one rule, with its status. @param {string} rule @returns {Api.Route | undefined} */
 export function useRouteRow(rule) {
+  const filter = url`host=${parseRule(rule).host}&search=${rule}&cursor=${rule.slice(0, -1)}`;
   /** @type {Api.Route[] | undefined} */
-  const rows = use(url`/roo/v1/routes?traffic=1&limit=20&search=${rule}&cursor=${rule.slice(0, -1)}`).data;
+  const rows = use(`/roo/v1/routes?traffic=1&limit=20&${filter}`).data;
   return rows?.find((row) => row.rule === rule);
 }
 

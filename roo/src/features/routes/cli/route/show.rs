@@ -1,6 +1,8 @@
 //! `roo route ls` and `roo route show`. Both read the node's own copy and ask the other nodes for the status, so they work
 //! without a quorum.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use roo_route::{Route, RuleKey};
@@ -16,27 +18,41 @@ use crate::features::routes::cli::entry;
 use crate::features::routes::model::{self as routes, RouteDetails};
 use crate::store::keys::{self, ROUTE_PREFIX};
 
-/// With `order`, the rows have their status, except from nodes of 0.6.0 and earlier.
-async fn find(client: &ClientArgs, search: &str) -> Result<Response<Vec<routes::Route>>, Failure> {
-    client.get(&format!("/roo/v1/routes?order=rule&search={}", escape(search))).await
+/// For more hosts, one scan of all routes is faster than a scan for each host.
+const HOST_SCANS_MAX: usize = 20;
+
+/// With `order`, the rows have their status. An empty `host` stands for all hosts, and nodes of 0.11.0 ignore it.
+async fn find(client: &ClientArgs, host: &str, search: &str) -> Result<Response<Vec<routes::Route>>, Failure> {
+    client.get(&format!("/roo/v1/routes?order=rule&host={}&search={}", escape(host), escape(search))).await
+}
+
+/// The stored values of at least these routes, by key.
+async fn stored_values(client: &ClientArgs, routes: &[routes::Route]) -> Result<BTreeMap<String, String>, Failure> {
+    let hosts: BTreeSet<&str> = routes.iter().filter_map(|route| route.rule.split_inclusive(':').next()).collect();
+    if hosts.len() > HOST_SCANS_MAX {
+        return entry::scan(client, ROUTE_PREFIX, "stale").await;
+    }
+
+    let mut values = BTreeMap::new();
+    for host in hosts {
+        values.extend(entry::scan(client, &format!("{ROUTE_PREFIX}{host}"), "stale").await?);
+    }
+    Ok(values)
 }
 
 pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failure> {
-    let mut routes = find(client, search).await?;
-    let stored =
-        if routes.is_empty() { Default::default() } else { entry::scan(client, ROUTE_PREFIX, "stale").await? };
+    let mut routes = find(client, "", search).await?;
+    let stored = stored_values(client, &routes).await?;
     let is_any_paused = routes.iter().any(|route| matches!(route.paused, Some(Some(_))));
 
     let mut rows = Vec::new();
     for (route, json) in routes.body.iter().zip(routes.json.as_array_mut().into_iter().flatten()) {
-        // Nodes of earlier releases name only the origin.
-        let rule = if route.rule.is_empty() { &route.origin } else { &route.rule };
+        let rule = &route.rule;
         let value = stored.get(&format!("{ROUTE_PREFIX}{rule}")).filter(|_| route.to.is_some());
         let document = value.and_then(|value| Document::parse(&entry::decoded(value))).unwrap_or_default();
         let protections = protections(&document, route);
 
         // What `--json` adds to the node's response.
-        json["rule"] = json!(rule);
         if !protections.is_empty() {
             json["protection"] = json!(protections);
         }
@@ -83,7 +99,8 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
     let protections = protections(&document, &summary);
     let routes::Route { paused, error, inherited, .. } = summary;
     let name = rule.to_string();
-    let status = find(client, &name).await?.body.into_iter().find(|row| row.rule == name).and_then(|row| row.status);
+    let found = find(client, &rule.origin.host.to_string(), &name).await?;
+    let status = found.body.into_iter().find(|row| row.rule == name).and_then(|row| row.status);
 
     let origin = rule.origin_text();
     let name = rule.name.as_ref().map(ToString::to_string);
