@@ -75,6 +75,7 @@ TABLE = {
     "GET /roo/v1/certs/{name}": Row(N.LISTED),
     # Routes
     "GET /roo/v1/routes": Row(N.ANY),
+    "GET /roo/v1/route-hosts": Row(N.ANY),
     "GET /roo/v1/routes/{rule}": Row(N.READ),
     "GET /roo/v1/fields": Row(N.ANY),
     "POST /roo/v1/validate/{rule}": Row(N.WRITE, body=ROUTE),

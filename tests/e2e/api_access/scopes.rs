@@ -13,10 +13,11 @@ use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 /// Paths whose response names both applications for a caller that may see both.
-const LISTS: [&str; 8] = [
+const LISTS: [&str; 9] = [
     "/metrics",
     "/roo/v1/certs",
     "/roo/v1/routes",
+    "/roo/v1/route-hosts",
     "/roo/v1/services",
     "/roo/v1/services?node=box",
     "/roo/v1/sd/prometheus",

@@ -7,6 +7,7 @@ mod costs;
 mod doctor;
 mod evidence;
 mod fixes;
+mod hosts;
 mod network;
 pub mod notify;
 mod notify_refusal;

@@ -107,6 +107,7 @@ def routes(call):
         call("explain", url=url, method="GET", client="127.0.0.1", header=["x-b: 1"])
     call("listRoutes", search="shop", limit=1)
     call("listRoutes", traffic=1, sort="errors")
+    call("listRouteHosts", order="status", limit=5)
     call("diagnose", skip="dns")
     call("listChecks")
     call("putPolicy", "staging", body={"hosts": ["staging.localhost"], "hsts": True})

@@ -136,6 +136,8 @@ declare namespace Api {
     revision: number;
     to?: string[];
     redirect?: string;
+    respond?: number;
+    match?: string;
     source?: string;
     policies?: string[];
     host_policies?: string[];
@@ -147,6 +149,15 @@ declare namespace Api {
     health?: Health;
     status?: { state: string; level: "ok" | "warning" | "error" | "info"; cause: string | null; fix: string | null };
     url?: string;
+  }
+
+  interface RouteHost {
+    host: string;
+    routes: number;
+    main: Route;
+    status: NonNullable<Route["status"]>;
+    status_rule: string;
+    traffic: Route["traffic"];
   }
 
   interface RouteDetails extends Route {

@@ -16,6 +16,7 @@ mod host_policies;
 pub(crate) mod level;
 pub(crate) mod literals;
 mod logins;
+mod match_text;
 pub(crate) mod model;
 mod names;
 mod overrides;
@@ -298,6 +299,7 @@ pub(super) const FEATURE: Feature = Feature {
             apply::model::Applied, apply::model::RouteExport, model::Pause, model::PauseChanged, model::Policy,
             model::PolicyChanged, model::PolicyDetails, model::RolledBack, model::Route, model::RouteDetails,
             model::RouteField, model::Validation, model::PolicyValidation, model::Version, model::Copied,
+            model::RouteHost,
         ],
     },
     examples: cli::EXAMPLES,

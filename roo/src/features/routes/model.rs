@@ -73,6 +73,12 @@ pub(crate) struct Route {
     /// Where a route without destinations redirects to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) redirect: Option<String>,
+    /// The status of its fixed response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) respond: Option<u16>,
+    /// Its conditions in one line, such as `= /xmlrpc.php`, for people.
+    #[serde(rename = "match", skip_serializing_if = "Option::is_none")]
+    pub(crate) matching: Option<String>,
     /// `manual`, `apply:` and its set, or the service whose labels wrote it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<String>,
@@ -102,6 +108,23 @@ pub(crate) struct Route {
     /// The address for a browser. Wildcards, TCP and UDP have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) url: Option<String>,
+}
+
+/// The routes of one host that the caller may read.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct RouteHost {
+    /// For a TCP or UDP route without a host, it is the rule.
+    pub(crate) host: String,
+    /// How many routes it has.
+    pub(crate) routes: usize,
+    /// Its route for `/`, with HTTPS before HTTP; or else its first route.
+    pub(crate) main: Route,
+    /// The worst of its routes. A route without requests does not count while another route's upstream is up.
+    pub(crate) status: RouteStatus,
+    /// The route that has `status`.
+    pub(crate) status_rule: String,
+    /// Of all its routes together.
+    pub(crate) traffic: RecentTraffic,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

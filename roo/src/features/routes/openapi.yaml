@@ -30,6 +30,26 @@ paths:
             X-Roo-Missing-Nodes: {description: "With `traffic`: the number of nodes that did not answer.", schema: {type: integer}}
           json: {type: array, items: {$ref: Route}}
       x-errors: {"400": [bad-query]}
+  /roo/v1/route-hosts:
+    get:
+      operationId: listRouteHosts
+      summary: the routes by host, with total traffic and worst status
+      x-access: key
+      parameters:
+        - {name: search, in: query, description: "Only hosts with a route that has this text in its rule, source, a destination or a policy name.", schema: {type: string}}
+        - {name: status, in: query, description: "Only hosts with a route in these states, separated by commas.", schema: {type: string}}
+        - {name: order, in: query, description: "Sort by a column; the worst status and the highest count come first.", schema: {enum: [rule, status, destination, source, requests, errors]}}
+        - {name: reverse, in: query, description: "Reverse the order.", schema: {type: boolean}}
+        - {name: limit, in: query, description: "The most hosts.", schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: offset, in: query, description: "Skip this many hosts.", schema: {type: integer}}
+      responses:
+        "200":
+          description: The hosts with a route that the caller may read.
+          headers:
+            X-Roo-Total: {$ref: TotalHeader}
+            X-Roo-Missing-Nodes: {description: "The number of nodes that did not answer.", schema: {type: integer}}
+          json: {type: array, items: {$ref: RouteHost}}
+      x-errors: {"400": [bad-query]}
   /roo/v1/routes/{rule}:
     parameters: [{$ref: Rule}]
     get:

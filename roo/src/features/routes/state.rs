@@ -11,7 +11,7 @@ use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
 use super::summary::SummarySlot;
-use super::{RouteFinding, Routes, Stored, literals};
+use super::{RouteFinding, Routes, Stored, literals, match_text};
 use crate::features::routes::model::{InheritedProtection, Route as Row};
 use crate::store::keys;
 
@@ -207,6 +207,8 @@ impl State {
                 row.to = Some(route.urls().collect());
                 let redirect = route.settings().redirects.first().filter(|_| route.to.upstreams().is_empty());
                 row.redirect = redirect.map(|redirect| redirect.to.clone());
+                row.respond = route.settings().respond.as_ref().map(|respond| respond.status.as_u16());
+                row.matching = route.settings().matching.as_ref().map(match_text::of);
                 row.source = stored.source().map(str::to_owned);
                 row.policies = Some(route.settings().policies.iter().map(ToString::to_string).collect());
             }

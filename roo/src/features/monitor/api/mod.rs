@@ -7,6 +7,7 @@ pub(crate) mod debug;
 pub(crate) mod explain;
 pub(crate) mod explain_stream;
 mod history;
+mod host_list;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod notify;
@@ -72,6 +73,7 @@ pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
     Endpoints::new()
         .scoped("/metrics", get(metrics::render))
         .scoped("/roo/v1/routes", get(route_list::list))
+        .scoped("/roo/v1/route-hosts", get(host_list::list))
         .scoped("/roo/v1/traffic", get(monitor::traffic))
         .scoped("/roo/v1/traffic/{*rule}", get(monitor::traffic_of_rule))
         .scoped("/roo/v1/traffic-history", get(history::show))

@@ -100,11 +100,16 @@ pub(crate) fn page_limit(limit: Option<usize>) -> Result<usize, ApiError> {
 /// Adds `traffic` and `health` to the rows of a page of routes.
 pub(crate) async fn add_traffic(api: &MonitorApi, statuses: &Statuses, rows: &mut [Route], headers: &mut HeaderMap) {
     let rules: Vec<String> = rows.iter().map(|row| row.rule.clone()).collect();
+    let selections = rules.iter().cloned().map(Selection::Rule).collect();
     let ((traffic, missing), health) =
-        tokio::join!(api.monitor.recent_traffic(&rules), api.monitor.health(&rules, statuses));
+        tokio::join!(api.monitor.recent_traffic(selections), api.monitor.health(&rules, statuses));
     for ((row, traffic), health) in rows.iter_mut().zip(traffic).zip(health) {
         (row.traffic, row.health) = (Some(traffic), Some(health.summary));
     }
+    add_missing_nodes(headers, missing);
+}
+
+pub(super) fn add_missing_nodes(headers: &mut HeaderMap, missing: usize) {
     if missing > 0 {
         headers.insert(MISSING_NODES, missing.into());
     }

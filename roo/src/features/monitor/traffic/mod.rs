@@ -158,9 +158,9 @@ impl Monitor {
         }
     }
 
-    /// The recent totals and a sparkline for each rule, and the number of nodes that did not answer.
-    pub(crate) async fn recent_traffic(&self, rules: &[String]) -> (Vec<RecentTraffic>, usize) {
-        let selections = rules.iter().cloned().map(Selection::Rule).collect();
+    /// The recent totals and a sparkline for each selection, and the number of nodes that did not answer.
+    pub(crate) async fn recent_traffic(&self, selections: Vec<Selection>) -> (Vec<RecentTraffic>, usize) {
+        let count = selections.len();
         let (window, answers) = self.ask_traffic(TrafficQuery { selections, step: ROUTE_STEP, seconds: SPARK }).await;
         let nodes: Vec<&Intervals> = answers.answered.iter().map(|(_, intervals)| intervals).collect();
         let (spark_seconds, _) = window.coverage(&nodes);
@@ -170,7 +170,7 @@ impl Monitor {
             let spark = merged.iter().map(Totals::requests).collect();
             RecentTraffic { totals: recent.summary(), seconds, spark, spark_seconds: spark_seconds.clone() }
         };
-        ((0..rules.len()).map(row).collect(), answers.missing.len())
+        ((0..count).map(row).collect(), answers.missing.len())
     }
 
     /// The recent requests or errors of the routes that have any, summed over all nodes.

@@ -2,7 +2,7 @@
 
 import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { capitalized, labelSource, latency, NONE, parseRule, portion, rate } from "../lib/format.js";
+import { capitalized, labelSource, latency, NONE, parseRule, portion, rate, visible } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { ruleLink, status, tag } from "./basics.js";
 import { sparkline } from "./charts.js";
@@ -50,11 +50,15 @@ function measured(cell) {
 /** @param {Api.Route} route */
 function name(route) {
   const lock = h("span.faint", { title: "Access is restricted", role: "img" }, icon("lock"));
-  return [ruleLink(route.rule), route.protected && [" ", lock]];
+  // A narrow screen has no column for the destination.
+  const action = (route.respond || route.redirect) && h("p.hint.narrow", destination(route));
+  const condition = route.match && h("p.hint.mono", { title: route.match }, visible(route.match));
+  return [ruleLink(route.rule), route.protected && [" ", lock], condition, action];
 }
 
 /** @param {Api.Route} route */
-function destination({ to = [], redirect }) {
+function destination({ to = [], redirect, respond }) {
+  if (respond) return h("span.muted", `Respond ${respond}`);
   if (redirect) return h("span.muted", { title: redirect }, `Redirect to ${redirect}`);
 
   const more = to.length > 1 && [" ", tag(`+${to.length - 1}`)];
@@ -68,7 +72,14 @@ function source(route) {
 }
 
 /** @param {Api.Route[]} routes */
-export function routeTable(routes, isBrief = false, isSortable = false) {
+export function routeTable(routes, isBrief = false) {
+  /** @type {Column[]} */
+  const unsorted = routeColumns(isBrief).map(([title, cell, classes]) => [title, cell, classes]);
+  return table(routes, (route) => route.rule, unsorted);
+}
+
+/** The first column names the route. @returns {Column[]} */
+export function routeColumns(isBrief = false) {
   /** @type {Column[]} */
   const details = [
     ["Destination", destination, "grow wide", "destination"],
@@ -76,8 +87,7 @@ export function routeTable(routes, isBrief = false, isSortable = false) {
   ];
   const errors = (/** @type {Api.Totals} */ traffic) =>
     h("span", { class: !traffic.errors && "muted" }, portion(traffic.errors, traffic.requests));
-  /** @type {Column[]} */
-  const columns = [
+  return [
     ["Route", name, "grow", "rule"],
     ["Status", routeStatus, "", "status"],
     ...(isBrief ? [] : details),
@@ -87,9 +97,4 @@ export function routeTable(routes, isBrief = false, isSortable = false) {
     ["p99", measured((traffic) => latency(traffic.p99_ms)), "number wide"],
     ["", (route) => siteLink(route), "number"],
   ];
-  return table(
-    routes,
-    (route) => route.rule,
-    isSortable ? columns : columns.map(([title, cell, classes]) => [title, cell, classes]),
-  );
 }

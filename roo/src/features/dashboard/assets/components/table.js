@@ -18,7 +18,7 @@ export const PAGE_SIZE = 50;
  */
 
 /**
- * A click anywhere in a row follows its first link.
+ * A click anywhere in a row follows its first link, or opens the row.
  * @template T
  * @param {T[]} rows
  * @param {(row: T) => string} key
@@ -44,7 +44,8 @@ function sortingTitle(title, classes, order) {
 
 /** @param {{target: Element, currentTarget: Element}} event */
 function followLink({ target, currentTarget }) {
-  if (!target.closest("a, button") && getSelection()?.isCollapsed) currentTarget.querySelector("a")?.click();
+  const first = /** @type {HTMLElement | null} */ (currentTarget.querySelector("a, .disclosure"));
+  if (!target.closest("a, button") && getSelection()?.isCollapsed) first?.click();
 }
 
 /** For each cursor, that of the page before. @type {Map<string, string>} */

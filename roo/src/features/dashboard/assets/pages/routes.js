@@ -1,9 +1,10 @@
-// The list of routes. The node searches and pages it.
+// The list of routes, by host. The node searches and pages it.
 
 import { button, card, empty, loaded, pageHeader, searchField, segmented } from "../components/basics.js";
+import { hostTable } from "../components/host-table.js";
 import { icon } from "../components/icons.js";
 import { openRouteEditor } from "../components/route-editor.js";
-import { routeTable, stateName } from "../components/route-table.js";
+import { stateName } from "../components/route-table.js";
 import { offsetPager, PAGE_SIZE, pageNumber } from "../components/table.js";
 import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -47,12 +48,12 @@ export function routesPage() {
   const [search, states] = [param("q").trim(), param("status")];
   const order = url`order=${param("sort") || "rule"}&reverse=${param("reverse") ? 1 : 0}`;
   const page = `${order}&limit=${PAGE_SIZE}&offset=${pageNumber() * PAGE_SIZE}`;
-  const routes = use(url`/roo/v1/routes?traffic=1&search=${search}&status=${states}&` + page, { slot: "routes" });
+  const routes = use(url`/roo/v1/route-hosts?search=${search}&status=${states}&` + page, { slot: "routes" });
   const total = Number(routes.headers?.get("X-Roo-Total"));
-  const summary = `${counted(total, search || states ? "matching route" : "route")} · traffic of the last 5 minutes`;
+  const summary = `${counted(total, search || states ? "matching host" : "host")} · traffic of the last 5 minutes`;
   const nothing = states ? empty("No route has this status", "Change the filter or the search.") : nothingFound(search);
   const list = loaded(routes, (rows) => [
-    rows.length ? routeTable(rows, false, true) : nothing,
+    rows.length ? hostTable(rows) : nothing,
     offsetPager(rows.length, total),
   ]);
   return [

@@ -44,6 +44,7 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
     let mut routes = find(client, "", search).await?;
     let stored = stored_values(client, &routes).await?;
     let is_any_paused = routes.iter().any(|route| matches!(route.paused, Some(Some(_))));
+    let has_conditions = routes.iter().any(|route| route.matching.is_some());
 
     let mut rows = Vec::new();
     for (route, json) in routes.body.iter().zip(routes.json.as_array_mut().into_iter().flatten()) {
@@ -64,6 +65,12 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
         if let Some(url) = document.redirect_url().filter(|_| route.to.iter().all(Vec::is_empty)) {
             row[1] = format!("redirect to {}", output::cell(url));
         }
+        if let Some(status) = route.respond {
+            row[1] = format!("respond {status}");
+        }
+        if has_conditions {
+            row.insert(4, route.matching.clone().unwrap_or_default());
+        }
         if is_any_paused {
             row.insert(4, route.paused.iter().flatten().map(|pause| pause.since.to_string()).collect());
         }
@@ -71,6 +78,9 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
     }
 
     let mut header = vec!["ORIGIN", "TO", "SOURCE", "PROTECTION", "ERROR"];
+    if has_conditions {
+        header.insert(4, "MATCH");
+    }
     if is_any_paused {
         header.insert(4, "PAUSED SINCE");
     }
