@@ -65,3 +65,28 @@ async fn the_list_says_what_each_rule_matches_and_does() -> Result<()> {
     assert_eq!(node.api.get("/roo/v1/routes?host=shop.test").await?.header("x-roo-total"), "4");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_removal_names_what_remains_and_all_removes_it_in_one_write() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::saying("hello").await?;
+    let node = shop_and_blog(&context, &upstream).await?;
+
+    let removed = cli::text(&cli::roo(Some(&node), &["route", "rm", "http://shop.test"]).await?);
+    ensure!(["3 other routes", "shop.test:http/;01", "--all"].iter().all(|part| removed.contains(part)), "{removed}");
+
+    // Neither a missing confirmation nor a missing right removes a part.
+    let unconfirmed = cli::roo(Some(&node), &["route", "rm", "shop.test", "--all"]).await?;
+    ensure!(cli::text(&unconfirmed).contains("add --yes"), "{}", cli::text(&unconfirmed));
+    let add = ["token", "add", "api", "--read", "com.roo.host:", "--write", "com.roo.host:shop.test:http/api/"];
+    let token = cli::ok(&node, &add).await?;
+    let refused =
+        cli::roo(Some(&node), &["route", "rm", "shop.test", "--all", "--yes", "--token", token.trim()]).await?;
+    ensure!(!refused.status.success(), "{}", cli::text(&refused));
+    assert_eq!(node.api.get("/roo/v1/routes").await?.header("x-roo-total"), "4");
+
+    let result: Value = cli::ok(&node, &["route", "rm", "shop.test", "--all", "--yes", "--json"]).await?.parse()?;
+    assert_eq!(result["results"].as_array().map(Vec::len), Some(3));
+    assert_eq!(node.api.get("/roo/v1/routes").await?.header("x-roo-total"), "1");
+    Ok(())
+}

@@ -12,7 +12,7 @@ use crate::cli::cause;
 use crate::cli::client::{ClientArgs, escape};
 use crate::cli::prompt::Confirmation;
 use crate::error::Failure;
-use crate::model::store::{KeyPage, Listed};
+use crate::model::store::{Entry, KeyPage, Listed};
 
 /// What a key holds before a write.
 pub(crate) enum Previous {
@@ -68,14 +68,30 @@ pub(crate) async fn write(
 
 /// All entries under `prefix`, with their values in base64. `level` is the read consistency level.
 pub(crate) async fn scan(client: &ClientArgs, prefix: &str, level: &str) -> Result<BTreeMap<String, String>, Failure> {
-    let (mut all, mut cursor) = (BTreeMap::new(), Some(String::new()));
-    while let Some(after) = cursor {
-        let path = format!("/roo/v1/kvs/{}?limit=1000&level={level}&cursor={}", escape(prefix), escape(&after));
-        let page: KeyPage = client.json(&path).await?;
-        all.extend(page.results.into_iter().map(|(key, listed)| match listed {
+    let values =
+        scan_pages(client, prefix, &format!("level={level}")).await?.into_iter().map(|(key, listed)| match listed {
             Listed::Value(value) => (key, value),
             Listed::Entry(entry) => (key, entry.value),
-        }));
+        });
+    Ok(values.collect())
+}
+
+/// As [`scan`], with the revisions.
+pub(crate) async fn scan_entries(client: &ClientArgs, prefix: &str, level: &str) -> Result<Vec<Entry>, Failure> {
+    let all = scan_pages(client, prefix, &format!("level={level}&meta=true")).await?;
+    Ok(all
+        .into_values()
+        .filter_map(|listed| if let Listed::Entry(entry) = listed { Some(entry) } else { None })
+        .collect())
+}
+
+async fn scan_pages(client: &ClientArgs, prefix: &str, query: &str) -> Result<BTreeMap<String, Listed>, Failure> {
+    let mut all = BTreeMap::new();
+    let mut cursor = Some(String::new());
+    while let Some(after) = cursor {
+        let path = format!("/roo/v1/kvs/{}?limit=1000&{query}&cursor={}", escape(prefix), escape(&after));
+        let page: KeyPage = client.json(&path).await?;
+        all.extend(page.results);
         cursor = page.cursor;
     }
     Ok(all)

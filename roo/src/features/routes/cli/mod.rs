@@ -48,7 +48,7 @@ pub(super) const EXAMPLES: &[Examples] = &[
     ("route resume", &["roo route resume shop.example"]),
     ("route history", &["roo route history shop.example", "roo route history"]),
     ("route rollback", &["roo route rollback shop.example", "roo route rollback shop.example/api 3"]),
-    ("route rm", &["roo route rm shop.example"]),
+    ("route rm", &["roo route rm shop.example", "roo route rm shop.example --all"]),
     ("policy ls", &["roo policy ls"]),
     ("policy show", &["roo policy show staff"]),
     ("policy add", &["roo policy add staff --basic-auth-file users.htpasswd --allow-client 10.0.0.0/8"]),

@@ -10,6 +10,7 @@ mod fields;
 mod flags;
 mod history;
 mod pause;
+mod remove;
 mod show;
 mod wait;
 
@@ -22,9 +23,7 @@ pub(crate) use self::document::Document;
 pub(crate) use self::fields::Fields;
 pub(crate) use self::flags::PolicyFlags;
 use crate::cli::client::ClientArgs;
-use crate::cli::prompt::Consent;
 use crate::error::Failure;
-use crate::features::routes::cli::entry::WriteOptions;
 use crate::input::quote;
 use crate::store::keys::ROUTE_PREFIX;
 
@@ -75,13 +74,8 @@ pub(crate) enum Command {
     History(history::Args),
     /// Restore an earlier version of a route
     Rollback(history::RollbackArgs),
-    /// Remove a route
-    Rm {
-        #[arg(help = RULE_HELP)]
-        rule: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    /// Remove a route, or all routes of a host
+    Rm(remove::Args),
 }
 
 /// `print_explanation` comes from the monitor, since an explanation covers the features above this one.
@@ -102,9 +96,7 @@ pub(crate) async fn run<T: DeserializeOwned>(
         Command::Resume { target } => pause::resume(client, target).await,
         Command::History(args) => history::list(client, args).await,
         Command::Rollback(args) => history::rollback(client, args).await,
-        Command::Rm { rule, consent } => {
-            write(client, &parse_rule(rule)?, None, WriteOptions::default(), consent.confirmation(false)).await
-        }
+        Command::Rm(args) => remove::run(client, args).await,
     }
 }
 
