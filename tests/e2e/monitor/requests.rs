@@ -124,8 +124,9 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
     until("the CLI prints the tables", async || {
         let text = ok(&nodes[1], &["top", "shop.test", "--status", "403"]).await?;
         let expected = "CLIENT REQUESTS 4XX 5XX 192.0.2.7 2 2 0 ROUTE REQUESTS 4XX 5XX shop.test:http 2 2 0 \
-                        ROUTE PATH REQUESTS 4XX 5XX shop.test:http /403 2 2 0";
-        ensure!(text.split_whitespace().eq(expected.split_whitespace()), "{text}");
+                        ROUTE PATH REQUESTS 4XX 5XX MEAN MAX shop.test:http /403 2 2 0 TIME TIME";
+        let words = text.split_whitespace().map(|word| if word.ends_with("ms") { "TIME" } else { word });
+        ensure!(words.eq(expected.split_whitespace()), "{text}");
         Ok(())
     })
     .await?;
@@ -185,5 +186,38 @@ async fn a_reader_that_stops_delays_nothing_and_a_clients_text_is_harmless() -> 
     }
     let text = ok(&node, &["tail", "--no-follow", "--status", "400"]).await?;
     ensure!(text.matches("cause=bad-request").count() == 2 && text.contains(r"/\xC2\x9B2J\xE2\x80\xAEx"), "{text}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn top_and_tail_name_the_slow_page() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::serve(|request: Request<_>| async move {
+        if request.uri().path() == "/report" {
+            tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        }
+        Response::new(Full::default())
+    })
+    .await?;
+    let node = start(Start::new(&context, "node")).await?;
+    route(std::slice::from_ref(&node), "shop.test:http", &upstream.url()).await?;
+
+    let slow = "/roo/v1/requests?tail=slow&slower_than=2s";
+    let never = "/roo/v1/requests?tail=never&slower_than=1h";
+    node.api.get(slow).await?;
+    node.api.get(never).await?;
+    for path in ["/", "/", "/", "/report"] {
+        visit(&node, "shop.test", path).await?;
+    }
+
+    let top = shows(&node.api, "/roo/v1/top?sort=time", |top| top["requests"] == 4).await?;
+    ensure!(top["paths"][0]["path"] == "/report" && top["paths"][0]["mean_ms"].as_f64() >= Some(2000.0), "{top}");
+    assert_eq!(node.api.get("/roo/v1/top").await?.json()?["paths"][0]["path"], "/");
+    let text = ok(&node, &["top", "--sort", "time", "--limit", "1"]).await?;
+    ensure!(text.contains("/report"), "{text}");
+
+    ensure!(node.api.get(slow).await?.text().contains("/report"));
+    assert_eq!(node.api.get(never).await?.json()?["requests"], json!([]));
+    assert_eq!(node.api.get("/roo/v1/requests?slower_than=soon").await?.status, 400);
     Ok(())
 }

@@ -55,7 +55,8 @@ impl LiveRequests {
         tail.and_then(|id| self.tails.take(id, filter, Instant::now())).unwrap_or_else(|| {
             let (client, server) = (self.client_errors.borrow(), self.server_errors.borrow());
             let failures = client.iter().chain(server.iter());
-            let selected = failures.filter(|view| filter(view.rule.as_deref(), view.client, view.status));
+            let selected =
+                failures.filter(|view| filter(view.rule.as_deref(), view.client, view.status, view.duration));
             TailBatch { requests: selected.cloned().collect(), dropped: 0, is_start: true }
         })
     }

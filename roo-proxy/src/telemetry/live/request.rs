@@ -145,7 +145,13 @@ impl Finished<'_> {
 
     pub(super) fn sampled(&self) -> SampledRequest {
         let path = without_query(cut(self.target(), SAMPLED_PATH_BYTES_MAX)).into();
-        SampledRequest { client: (self.client)(), rule: self.rule().cloned(), status: self.status, raw_path: path }
+        SampledRequest {
+            client: (self.client)(),
+            rule: self.rule().cloned(),
+            status: self.status,
+            duration_ms: self.began.elapsed().as_secs_f32() * 1000.0,
+            raw_path: path,
+        }
     }
 
     fn target(&self) -> &[u8] {

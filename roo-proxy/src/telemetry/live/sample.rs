@@ -25,6 +25,8 @@ pub struct SampledRequest {
     pub rule: Option<Arc<str>>,
     /// 499 if the client left before the response.
     pub status: u16,
+    /// Until the last byte of the response.
+    pub duration_ms: f32,
     pub(super) raw_path: Box<[u8]>,
 }
 
@@ -118,7 +120,10 @@ mod tests {
         for number in 0..100_000_u32 {
             if let Some(slot) = reservoir.draw() {
                 let (client, status) = (IpAddr::from(number.to_be_bytes()), if number < 80_000 { 200 } else { 500 });
-                reservoir.put(slot, SampledRequest { client, rule: None, status, raw_path: Box::default() });
+                reservoir.put(
+                    slot,
+                    SampledRequest { client, rule: None, status, duration_ms: 0.0, raw_path: Box::default() },
+                );
             }
         }
         let sample = reservoir.samples().remove(0);

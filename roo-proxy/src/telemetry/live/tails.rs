@@ -16,8 +16,8 @@ const QUEUE_MAX: usize = 512;
 /// A tail that is not polled for this long ends.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Selects requests by their rule, client and status. It runs on the request path, so it must not block.
-pub type RequestFilter = Arc<dyn Fn(Option<&str>, IpAddr, u16) -> bool + Send + Sync>;
+/// Selects requests by their rule, client, status and duration. It runs on the request path, so it must not block.
+pub type RequestFilter = Arc<dyn Fn(Option<&str>, IpAddr, u16, Duration) -> bool + Send + Sync>;
 
 /// What one poll of a tail returns.
 #[derive(Debug, Default)]
@@ -53,8 +53,12 @@ impl Tails {
         if !self.is_any() {
             return;
         }
-        let (rule, client) = (request.rule().map(|rule| &**rule), (request.client)());
-        for tail in self.all.borrow_mut().iter_mut().filter(|tail| (tail.filter)(rule, client, request.status)) {
+        let rule = request.rule().map(|rule| &**rule);
+        let client = (request.client)();
+        let duration = request.began.elapsed();
+
+        let is_selected = |tail: &&mut Tail| (tail.filter)(rule, client, request.status, duration);
+        for tail in self.all.borrow_mut().iter_mut().filter(is_selected) {
             if tail.pending.requests.len() < QUEUE_MAX {
                 tail.pending.requests.push(request.view());
             } else {
@@ -91,7 +95,7 @@ mod tests {
     #[test]
     fn idle_tails_end_and_their_number_is_bounded() {
         let (tails, start) = (Tails::default(), Instant::now());
-        let filter: RequestFilter = Arc::new(|_, _, _| true);
+        let filter: RequestFilter = Arc::new(|_, _, _, _| true);
         let at = |seconds| start + Duration::from_secs(seconds);
         for id in 0..=TAILS_MAX as u64 {
             assert!(tails.take(id, &filter, at(id)).is_none());

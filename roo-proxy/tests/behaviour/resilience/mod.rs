@@ -166,7 +166,7 @@ async fn until_waiting(bench: &Bench, requests: usize) {
 /// The requests that ended since the last call.
 async fn tail(bench: &Bench) -> Vec<RequestView> {
     until("no request is in flight", || bench.control.stats().requests == 0).await;
-    let all: RequestFilter = Arc::new(|_, _, _| true);
+    let all: RequestFilter = Arc::new(|_, _, _, _| true);
     bench.control.tail(Some(1), &all).await.requests
 }
 

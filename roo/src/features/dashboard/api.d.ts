@@ -286,7 +286,7 @@ declare namespace Api {
     requests: number;
     estimated: boolean;
     clients: (RequestCounts & { client: string })[];
-    paths: (RequestCounts & { rule: string | null; path: string })[];
+    paths: (RequestCounts & { rule: string | null; path: string; mean_ms: number | null; max_ms: number | null })[];
     nodes: { missing: unknown[] };
   }
 

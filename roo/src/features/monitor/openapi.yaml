@@ -52,6 +52,7 @@ paths:
         - {name: rule, in: query, description: "Only this host, origin, path with the routes below it, or named rule.", schema: {type: string}}
         - {name: status, in: query, description: "Only these statuses, such as `404,5xx,400-403`.", schema: {type: string}}
         - {name: client, in: query, description: Only these comma-separated addresses or networks., schema: {type: string}}
+        - {name: slower_than, in: query, description: "Only requests that took at least this long, such as `1s`.", schema: {type: string}}
         - {name: tail, in: query, description: "A random name. The first call with it returns the recent failures, and each further call with the same parameters the requests since. It expires after a minute without a call.", schema: {type: string, maxLength: 64}}
         - {name: query, in: query, description: Include query strings. Needs an admin token., schema: {type: boolean}}
       responses: {"200": {description: The requests of the routes that the caller may read., json: {$ref: LiveRequests}}}
@@ -66,6 +67,7 @@ paths:
         - {name: rule, in: query, description: "Only this host, origin, path with the routes below it, or named rule.", schema: {type: string}}
         - {name: status, in: query, description: "Only these statuses, such as `404,5xx,400-403`.", schema: {type: string}}
         - {name: client, in: query, description: Only these comma-separated addresses or networks., schema: {type: string}}
+        - {name: sort, in: query, description: "The order of the paths; `time` is their mean duration.", schema: {enum: [requests, time], default: requests}}
         - {name: limit, in: query, description: The rows of each list., schema: {type: integer, minimum: 1, maximum: 100, default: 10}}
       responses: {"200": {description: The figures of the routes that the caller may read., json: {$ref: Top}}}
       x-errors: {"400": [bad-query, bad-origin], "404": [not-found]}

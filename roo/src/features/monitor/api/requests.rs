@@ -1,5 +1,7 @@
 //! `/roo/v1/requests` and `/roo/v1/top`: the requests of all nodes.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::{Query, State};
 use serde::Deserialize;
@@ -8,10 +10,10 @@ use super::{MonitorApi, Shared};
 use crate::api::query::flag;
 use crate::api::{ApiError, InQuery, Rights};
 use crate::features::monitor::Selection;
-use crate::features::monitor::model::requests::{LiveRequests, Top};
+use crate::features::monitor::model::requests::{LiveRequests, PathOrder, Top};
 use crate::features::monitor::requests::filter::{self, Filter};
 use crate::features::routes::pause::Target;
-use crate::input::quote;
+use crate::input::{self, quote};
 use crate::store::keys;
 
 const TAIL_BYTES_MAX: usize = 64;
@@ -24,6 +26,7 @@ pub(crate) struct TailQuery {
     rule: String,
     status: String,
     client: String,
+    slower_than: String,
     tail: Option<String>,
     #[serde(deserialize_with = "flag")]
     query: bool,
@@ -35,6 +38,7 @@ pub(crate) struct TopQuery {
     rule: String,
     status: String,
     client: String,
+    sort: PathOrder,
     limit: Option<usize>,
 }
 
@@ -44,8 +48,12 @@ pub(crate) async fn tail(
     rights: Rights,
     query: InQuery<TailQuery>,
 ) -> Result<Json<LiveRequests>, ApiError> {
-    let Query(TailQuery { rule, status, client, tail, query }) = query?;
-    let filter = filter(&api, &rights, &rule, &status, &client)?;
+    let Query(TailQuery { rule, status, client, slower_than, tail, query }) = query?;
+    let mut filter = filter(&api, &rights, &rule, &status, &client)?;
+    if !slower_than.is_empty() {
+        filter.slower_than =
+            input::duration(&slower_than).map_err(|error| bad_query(format!("`slower_than`: {error}")))?;
+    }
     if query {
         rights.check_admin()?;
     }
@@ -57,10 +65,10 @@ pub(crate) async fn tail(
 
 /// `GET /roo/v1/top`.
 pub(crate) async fn top(State(api): Shared, rights: Rights, query: InQuery<TopQuery>) -> Result<Json<Top>, ApiError> {
-    let Query(TopQuery { rule, status, client, limit }) = query?;
+    let Query(TopQuery { rule, status, client, sort, limit }) = query?;
     let filter = filter(&api, &rights, &rule, &status, &client)?;
     match limit.unwrap_or(LIMIT) {
-        limit @ 1..=LIMIT_MAX => Ok(Json(api.monitor.top(&filter, limit).await)),
+        limit @ 1..=LIMIT_MAX => Ok(Json(api.monitor.top(&filter, sort, limit).await)),
         limit => Err(bad_query(format!("`limit` is {limit}; it must be from 1 to {LIMIT_MAX}"))),
     }
 }
@@ -76,6 +84,7 @@ fn filter(api: &MonitorApi, rights: &Rights, rule: &str, status: &str, client: &
         target: rule.map(|rule| target(api, rights, rule)).transpose()?,
         statuses: filter::statuses(status).map_err(bad_query)?,
         clients: filter::clients(client).map_err(bad_query)?,
+        slower_than: Duration::ZERO,
     })
 }
 

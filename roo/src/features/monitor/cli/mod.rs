@@ -17,7 +17,7 @@ pub(super) const EXAMPLES: &[Examples] = &[
     ("doctor unaccept", &["roo doctor unaccept dns:shop.example"]),
     ("upstream ls", &["roo upstream ls"]),
     ("tail", &["roo tail", "roo tail shop.example --status 5xx", "roo tail --client 10.0.0.0/8 --json"]),
-    ("top", &["roo top", "roo top shop.example --status 404 --limit 20"]),
+    ("top", &["roo top", "roo top shop.example --status 404 --limit 20", "roo top --sort time"]),
     ("traffic", &["roo traffic", "roo traffic shop.example --since 7d", "roo traffic --since 30d --json"]),
     ("notify test", &["roo notify test"]),
     ("connection ls", &["roo connection ls --limit 20"]),

@@ -11,8 +11,9 @@ use crate::cli::output::{self, printable};
 use crate::cli::response::{Response, cells};
 use crate::cli::stdio;
 use crate::error::Failure;
-use crate::features::monitor::model::requests::{LiveRequest, LiveRequests, RequestCounts, Top};
+use crate::features::monitor::model::requests::{LiveRequest, LiveRequests, RequestCounts, Top, TopPath};
 use crate::features::monitor::requests::filter;
+use crate::input;
 use crate::model::traffic::{AnsweringNodes, MissingNode};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,6 +35,9 @@ struct Selection {
 pub(crate) struct TailArgs {
     #[command(flatten)]
     selection: Selection,
+    /// Only requests that took at least this long, such as 1s
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    slower_than: Option<Duration>,
     /// Also print query strings, with secret parameters masked; needs an admin token
     #[arg(long)]
     query: bool,
@@ -48,6 +52,9 @@ pub(crate) struct TailArgs {
 pub(crate) struct TopArgs {
     #[command(flatten)]
     selection: Selection,
+    /// Sort the paths by `requests`, or by their mean `time`
+    #[arg(long, value_name = "ORDER", value_parser = ["requests", "time"])]
+    sort: Option<String>,
     /// The rows of each table, up to 100
     #[arg(long, value_name = "N", default_value_t = 10)]
     limit: usize,
@@ -67,6 +74,9 @@ impl Selection {
 
 pub(crate) async fn tail(args: &TailArgs) -> Result<(), Failure> {
     let mut path = format!("/roo/v1/requests?{}&query={}", args.selection.query()?, args.query);
+    if let Some(duration) = args.slower_than {
+        let _ = write!(path, "&slower_than={}ms", duration.as_millis());
+    }
     if args.no_follow {
         let recent = args.client.get::<LiveRequests>(&path).await?;
         warn_of_missing(&recent.nodes, &[]);
@@ -142,7 +152,11 @@ pub(super) fn warn_of_missing(nodes: &AnsweringNodes, reported: &[MissingNode]) 
 }
 
 pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
-    let path = format!("/roo/v1/top?{}&limit={}", args.selection.query()?, args.limit);
+    let mut path = format!("/roo/v1/top?{}&limit={}", args.selection.query()?, args.limit);
+    if let Some(order) = &args.sort {
+        let _ = write!(path, "&sort={order}");
+    }
+
     let response = args.client.get::<Top>(&path).await?;
     warn_of_missing(&response.nodes, &[]);
     args.client.print(&response, |top| {
@@ -154,9 +168,21 @@ pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
         println!();
         table(&["ROUTE"], top.routes.iter().map(|row| (vec![rule(&row.rule)], &row.counts)));
         println!();
-        table(&["ROUTE", "PATH"], top.paths.iter().map(|row| (vec![rule(&row.rule), row.path.clone()], &row.counts)));
+        let paths: Vec<_> = top.paths.iter().map(path_row).collect();
+        output::table(&["ROUTE", "PATH", "REQUESTS", "4XX", "5XX", "MEAN", "MAX"], &paths);
     });
     Ok(())
+}
+
+fn path_row(TopPath { rule, path, counts, mean_ms, max_ms }: &TopPath) -> Vec<String> {
+    let mut row =
+        cells![rule.as_deref().unwrap_or(NO_ROUTE), path, counts.requests, counts.client_errors, counts.errors];
+    row.extend([*mean_ms, *max_ms].map(milliseconds));
+    row
+}
+
+pub(super) fn milliseconds(value: Option<f64>) -> String {
+    value.map_or("-".to_owned(), |value| format!("{value:.1}ms"))
 }
 
 fn table<'a>(header: &[&str], rows: impl Iterator<Item = (Vec<String>, &'a RequestCounts)>) {

@@ -3,7 +3,7 @@
 use indicatif::HumanBytes;
 use jiff::Timestamp;
 
-use super::requests::{NO_ROUTE, warn_of_missing};
+use super::requests::{NO_ROUTE, milliseconds, warn_of_missing};
 use crate::cli::client::{ClientArgs, escape};
 use crate::cli::output;
 use crate::error::Failure;
@@ -77,7 +77,7 @@ fn point(TrafficHistory { start, step, series, .. }: &TrafficHistory, index: usi
 fn row(name: &str, totals: &Totals) -> Vec<String> {
     let counts = [totals.requests, totals.client_errors, totals.errors].map(|count| count.to_string());
     let bytes = [totals.received_bytes, totals.sent_bytes].map(|bytes| HumanBytes(bytes).to_string());
-    let latencies = [totals.p50_ms, totals.p99_ms].map(|ms| ms.map_or("-".to_owned(), |ms| format!("{ms:.1}ms")));
+    let latencies = [totals.p50_ms, totals.p99_ms].map(milliseconds);
     [&[name.to_owned()][..], &counts, &bytes, &latencies].concat()
 }
 

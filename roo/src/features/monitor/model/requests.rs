@@ -54,7 +54,17 @@ pub(crate) struct LiveRequest {
     pub(crate) cache_reason: Option<String>,
 }
 
-/// Each list has the most requests first.
+/// The order of the paths in [`Top`]. Nodes also send it to each other, by its position.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum PathOrder {
+    #[default]
+    Requests,
+    /// The longest mean duration first.
+    Time,
+}
+
+/// Each list has the most requests first, unless the paths are sorted by time.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Top {
     /// How far back the figures reach.
@@ -90,6 +100,9 @@ pub(crate) struct TopPath {
     pub(crate) path: String,
     #[serde(flatten)]
     pub(crate) counts: RequestCounts,
+    /// Until the last byte of the response. Null for WebSockets, and for the requests of nodes of 0.11.0.
+    pub(crate) mean_ms: Option<f64>,
+    pub(crate) max_ms: Option<f64>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

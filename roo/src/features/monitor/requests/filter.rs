@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use roo_proxy::{IpNet, RequestFilter};
 use serde::{Deserialize, Serialize};
@@ -20,20 +21,24 @@ pub(crate) struct Filter {
     pub(crate) statuses: Vec<RangeInclusive<u16>>,
     /// Addresses with their prefix lengths.
     pub(crate) clients: Vec<(IpAddr, u8)>,
+    /// The released messages lack it, so a call for live requests carries it separately.
+    #[serde(skip)]
+    pub(crate) slower_than: Duration,
 }
 
 impl Filter {
     /// `hidden` is a rule that is selected only by name.
     pub(super) fn compile(self, hidden: Option<String>) -> RequestFilter {
-        let Self { scope, target, statuses, clients } = self;
+        let Self { scope, target, statuses, clients, slower_than } = self;
         let clients: Vec<IpNet> = clients.into_iter().filter_map(|(ip, length)| IpNet::new(ip, length).ok()).collect();
-        Arc::new(move |rule, client, status| {
+        Arc::new(move |rule, client, status, duration| {
             let has_rule = match (rule, &target) {
                 (Some(rule), Some(target)) => covers(target, rule) && scope.includes(rule),
                 (Some(rule), None) => hidden.as_deref() != Some(rule) && scope.includes(rule),
                 (None, target) => target.is_none() && scope == Selection::All,
             };
             has_rule
+                && duration >= slower_than
                 && (statuses.is_empty() || statuses.iter().any(|range| range.contains(&status)))
                 && (clients.is_empty() || clients.iter().any(|network| network.contains(&client)))
         })

@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use roo_proxy::RequestView;
@@ -12,7 +13,10 @@ use crate::features::monitor::model::requests::{LiveRequest, LiveRequests};
 use crate::features::monitor::{Monitor, calls};
 use crate::model::Id;
 
-const TOPIC: &str = "tail/1";
+/// The question is a [`TailRequest`] and its [`Filter::slower_than`].
+const TOPIC: &str = "tail/2";
+/// The topic of 0.11.0. The question is a [`TailRequest`].
+const PREVIOUS_TOPIC: &str = "tail/1";
 
 /// Keeps an answer below the size limit of calls.
 const ANSWER_BYTES_MAX: usize = 768 << 10;
@@ -35,20 +39,43 @@ struct TailResponse {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, request: TailRequest| async move { monitor.own_tail(request).await });
+    calls::serve(monitor, TOPIC, |monitor, (mut request, slower_than): (TailRequest, Duration)| async move {
+        request.filter.slower_than = slower_than;
+        monitor.own_tail(request).await
+    });
+    calls::serve(
+        monitor,
+        PREVIOUS_TOPIC,
+        |monitor, request: TailRequest| async move { monitor.own_tail(request).await },
+    );
 }
 
 impl Monitor {
     /// Polls the tail with this name on all nodes. Without a name, returns the recent failures.
     pub(crate) async fn tail(&self, tail: Option<String>, filter: Filter, has_query: bool) -> LiveRequests {
-        let request = TailRequest { tail, filter, has_query };
-        let answers = calls::ask_all::<TailResponse>(&self.store, TOPIC, &request, calls::TIMEOUT).await;
+        let slower_than = filter.slower_than;
+        let question = (TailRequest { tail, filter, has_query }, slower_than);
+        let answers = calls::ask_each(&self.store, calls::TIMEOUT, |node, timeout| {
+            let previous = (PREVIOUS_TOPIC, &question.0);
+            calls::ask_or_previous::<TailResponse, TailResponse>(
+                &self.store,
+                node,
+                (TOPIC, &question),
+                previous,
+                timeout,
+            )
+        })
+        .await;
+
         let mut all = LiveRequests { requests: Vec::new(), dropped: 0, started: false, nodes: answers.coverage() };
         for (_, answer) in answers.answered {
             all.requests.extend(answer.requests);
             all.dropped = all.dropped.saturating_add(answer.dropped);
             all.started |= answer.is_start;
         }
+        // A node of 0.11.0 sends fast requests too.
+        all.requests.retain(|request| request.duration_ms >= slower_than.as_micros() as f64 / 1000.0);
+
         all.requests.sort_by(|a, b| a.time.cmp(&b.time));
         let excess = all.requests.len().saturating_sub(RESPONSE_REQUESTS_MAX);
         all.requests.drain(..excess);
@@ -115,6 +142,7 @@ mod tests {
 
     #[test]
     fn messages_match_their_samples() {
-        crate::store::topic_samples::check::<TailRequest, TailResponse>(TOPIC);
+        crate::store::topic_samples::check::<(TailRequest, Duration), TailResponse>(TOPIC);
+        crate::store::topic_samples::check::<TailRequest, TailResponse>(PREVIOUS_TOPIC);
     }
 }

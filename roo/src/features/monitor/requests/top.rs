@@ -1,25 +1,45 @@
-//! The busiest clients, routes and paths, counted from the workers' samples when somebody asks.
+//! The busiest clients and routes, and the busiest or slowest paths, counted from the workers' samples when somebody asks.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use roo_proxy::{RequestFilter, RequestSample};
 use serde::{Deserialize, Serialize};
 
 use super::filter::Filter;
-use crate::features::monitor::model::requests::{RequestCounts, Top, TopClient, TopPath, TopRoute};
+use crate::features::monitor::model::requests::{PathOrder, RequestCounts, Top, TopClient, TopPath, TopRoute};
 use crate::features::monitor::{Monitor, calls};
 use crate::task::spawn_blocking;
 
-/// The question is a [`Filter`] and the answer a [`Tally`].
-const TOPIC: &str = "top/1";
+/// The question is a [`Filter`] and a [`PathOrder`], and the answer a [`TimedTally`].
+const TOPIC: &str = "top/2";
+/// The topic of 0.11.0. The question is a [`Filter`] and the answer a [`Tally`].
+const PREVIOUS_TOPIC: &str = "top/1";
 
 /// The rows of each list that a node sends. More than are shown, since a row may rank differently on each node.
 const NODE_ROWS_MAX: usize = 250;
 
 type Rule = Option<Arc<str>>;
+type Path = (Rule, String);
+
+#[derive(Default, Serialize, Deserialize)]
+struct TimedTally {
+    tally: Tally,
+    times: HashMap<Path, Times>,
+}
+
+/// The durations of a path's requests.
+#[derive(Default, Clone, Copy, Serialize, Deserialize)]
+struct Times {
+    /// Without those of nodes that send no times.
+    requests: f64,
+    total_ms: f64,
+    max_ms: f64,
+}
 
 #[derive(Default, Serialize, Deserialize)]
 struct Tally {
@@ -28,7 +48,7 @@ struct Tally {
     is_estimated: bool,
     clients: HashMap<IpAddr, Counts>,
     routes: HashMap<Rule, Counts>,
-    paths: HashMap<(Rule, String), Counts>,
+    paths: HashMap<Path, Counts>,
 }
 
 /// A sampled request may stand for a fractional number of requests.
@@ -40,68 +60,160 @@ struct Counts {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, filter: Filter| async move {
-        let (samples, filter) =
-            (monitor.control.request_samples().await, filter.compile(monitor.dashboard_rule.clone()));
-        spawn_blocking(move || Tally::of(&samples, &filter)).await.unwrap_or_default()
+    calls::serve(monitor, TOPIC, |monitor, (filter, order): (Filter, PathOrder)| async move {
+        monitor.own_tally(filter, order).await
+    });
+    calls::serve(monitor, PREVIOUS_TOPIC, |monitor, filter: Filter| async move {
+        monitor.own_tally(filter, PathOrder::Requests).await.tally
     });
 }
 
 impl Monitor {
-    /// The `limit` busiest of each kind, over all nodes.
-    pub(crate) async fn top(&self, filter: &Filter, limit: usize) -> Top {
-        let answers = calls::ask_all::<Tally>(&self.store, TOPIC, filter, calls::TIMEOUT).await;
-        let (nodes, mut all) = (answers.coverage(), Tally::default());
-        for (_, tally) in answers.answered {
-            all.seconds = all.seconds.max(tally.seconds);
-            all.requests += tally.requests;
-            all.is_estimated |= tally.is_estimated;
-            add(&mut all.clients, tally.clients);
-            add(&mut all.routes, tally.routes);
-            add(&mut all.paths, tally.paths);
+    /// The first `limit` of each kind, over all nodes.
+    pub(crate) async fn top(&self, filter: &Filter, order: PathOrder, limit: usize) -> Top {
+        let question = (filter, order);
+        let answers = calls::ask_each(&self.store, calls::TIMEOUT, |node, timeout| {
+            let previous = (PREVIOUS_TOPIC, filter);
+            calls::ask_or_previous::<TimedTally, Tally>(&self.store, node, (TOPIC, &question), previous, timeout)
+        })
+        .await;
+
+        let nodes = answers.coverage();
+        let mut sum = TimedTally::default();
+        for (_, of_node) in answers.answered {
+            sum.add(of_node);
         }
+
+        let TimedTally { tally, times } = sum;
         let text = |rule: Rule| rule.as_deref().map(str::to_owned);
         let client = |ip: IpAddr| if ip.is_ipv6() { format!("{ip}/64") } else { ip.to_string() };
         Top {
-            seconds: all.seconds,
-            requests: all.requests.round() as u64,
-            estimated: all.is_estimated,
-            clients: busiest(all.clients, limit)
+            seconds: tally.seconds,
+            requests: tally.requests.round() as u64,
+            estimated: tally.is_estimated,
+            clients: busiest(tally.clients, limit)
                 .map(|(ip, counts)| TopClient { client: client(ip), counts: counts.into() })
                 .collect(),
-            routes: busiest(all.routes, limit)
+            routes: busiest(tally.routes, limit)
                 .map(|(rule, counts)| TopRoute { rule: text(rule), counts: counts.into() })
                 .collect(),
-            paths: busiest(all.paths, limit)
-                .map(|((rule, path), counts)| TopPath { rule: text(rule), path, counts: counts.into() })
+            paths: first_paths(tally.paths, &times, order, limit)
+                .into_iter()
+                .map(|(path, counts)| path_row(path, counts, &times))
                 .collect(),
             nodes,
         }
     }
+
+    async fn own_tally(&self, filter: Filter, order: PathOrder) -> TimedTally {
+        let samples = self.control.request_samples().await;
+        let filter = filter.compile(self.dashboard_rule.clone());
+        spawn_blocking(move || TimedTally::of(&samples, &filter).shortened(order)).await.unwrap_or_default()
+    }
 }
 
-impl Tally {
+impl TimedTally {
     fn of(samples: &[Arc<RequestSample>], filter: &RequestFilter) -> Self {
-        let mut tally = Self::default();
+        let mut tally = Tally::default();
+        let mut times = HashMap::<Path, Times>::new();
         for sample in samples {
             tally.seconds = tally.seconds.max(sample.start.elapsed().as_secs() + 1);
             tally.is_estimated |= sample.total > sample.requests.len() as u64;
             let weight = sample.total as f64 / sample.requests.len().max(1) as f64;
-            for request in sample.requests.iter().filter(|it| filter(it.rule.as_deref(), it.client, it.status)) {
+
+            for request in &sample.requests {
+                let duration_ms = f64::from(request.duration_ms);
+                let duration = Duration::from_secs_f64(duration_ms / 1000.0);
+                if !filter(request.rule.as_deref(), request.client, request.status, duration) {
+                    continue;
+                }
+
                 let of_class = |class| if request.status / 100 == class { weight } else { 0.0 };
                 let counts = Counts { requests: weight, client_errors: of_class(4), errors: of_class(5) };
+                let path = (request.rule.clone(), request.path());
                 tally.requests += weight;
                 add(&mut tally.clients, [(subscriber(request.client), counts)]);
                 add(&mut tally.routes, [(request.rule.clone(), counts)]);
-                add(&mut tally.paths, [((request.rule.clone(), request.path()), counts)]);
+                add(&mut tally.paths, [(path.clone(), counts)]);
+
+                // The duration of a WebSocket is how long its visitor stayed.
+                if request.status != 101 {
+                    let own = Times { requests: weight, total_ms: weight * duration_ms, max_ms: duration_ms };
+                    times.entry(path).or_default().add(own);
+                }
             }
         }
-        Self {
-            clients: busiest(tally.clients, NODE_ROWS_MAX).collect(),
-            routes: busiest(tally.routes, NODE_ROWS_MAX).collect(),
-            paths: busiest(tally.paths, NODE_ROWS_MAX).collect(),
-            ..tally
+        Self { tally, times }
+    }
+
+    /// Keeps the rows that a node sends.
+    fn shortened(self, order: PathOrder) -> Self {
+        let Self { mut tally, mut times } = self;
+        tally.clients = busiest(tally.clients, NODE_ROWS_MAX).collect();
+        tally.routes = busiest(tally.routes, NODE_ROWS_MAX).collect();
+        tally.paths = first_paths(tally.paths, &times, order, NODE_ROWS_MAX).into_iter().collect();
+        times.retain(|path, _| tally.paths.contains_key(path));
+        Self { tally, times }
+    }
+
+    fn add(&mut self, Self { tally, times }: Self) {
+        let sum = &mut self.tally;
+        sum.seconds = sum.seconds.max(tally.seconds);
+        sum.requests += tally.requests;
+        sum.is_estimated |= tally.is_estimated;
+        add(&mut sum.clients, tally.clients);
+        add(&mut sum.routes, tally.routes);
+        add(&mut sum.paths, tally.paths);
+
+        for (path, own) in times {
+            self.times.entry(path).or_default().add(own);
         }
+    }
+}
+
+impl From<Tally> for TimedTally {
+    fn from(tally: Tally) -> Self {
+        Self { tally, times: HashMap::new() }
+    }
+}
+
+impl Times {
+    fn add(&mut self, other: Self) {
+        self.requests += other.requests;
+        self.total_ms += other.total_ms;
+        self.max_ms = self.max_ms.max(other.max_ms);
+    }
+
+    fn mean_ms(&self) -> f64 {
+        self.total_ms / self.requests
+    }
+}
+
+fn first_paths(
+    paths: HashMap<Path, Counts>,
+    times: &HashMap<Path, Times>,
+    order: PathOrder,
+    limit: usize,
+) -> Vec<(Path, Counts)> {
+    let mut rows: Vec<_> = busiest(paths, usize::MAX).collect();
+    if order == PathOrder::Time {
+        let mean_us = |path: &Path| times.get(path).map(|times| (times.mean_ms() * 1000.0) as u64);
+        rows.sort_by_cached_key(|(path, _)| Reverse(mean_us(path)));
+    }
+    rows.truncate(limit);
+    rows
+}
+
+fn path_row(path: Path, counts: Counts, times: &HashMap<Path, Times>) -> TopPath {
+    let times = times.get(&path);
+    let rounded = |milliseconds: f64| (milliseconds * 1000.0).round() / 1000.0;
+    let (rule, path) = path;
+    TopPath {
+        rule: rule.as_deref().map(str::to_owned),
+        path,
+        counts: counts.into(),
+        mean_ms: times.map(|times| rounded(times.mean_ms())),
+        max_ms: times.map(|times| rounded(times.max_ms)),
     }
 }
 
@@ -141,6 +253,7 @@ mod tests {
 
     #[test]
     fn messages_match_their_samples() {
-        crate::store::topic_samples::check::<Filter, Tally>(TOPIC);
+        crate::store::topic_samples::check::<(Filter, PathOrder), TimedTally>(TOPIC);
+        crate::store::topic_samples::check::<Filter, Tally>(PREVIOUS_TOPIC);
     }
 }

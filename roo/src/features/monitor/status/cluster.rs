@@ -124,11 +124,9 @@ async fn add_reports(store: &Store, answers: &mut [(Node, Received)]) {
 }
 
 async fn ask(store: &Store, node: NodeId, question: &Question, timeout: Duration) -> Result<Received, CallError> {
-    let response: NodeResponse = match calls::ask(store, node, node::TOPIC, question, timeout).await {
-        Err(CallError::UnknownTopic { .. }) => {
-            calls::ask(store, node, node::PREVIOUS_TOPIC, &question.to_selection(), timeout).await?
-        }
-        response => response?,
-    };
+    let previous = (node::PREVIOUS_TOPIC, &question.to_selection());
+    let response =
+        calls::ask_or_previous::<NodeResponse, NodeResponse>(store, node, (node::TOPIC, question), previous, timeout)
+            .await?;
     Ok(Received { facts: response.into(), at: Instant::now() })
 }

@@ -1,4 +1,4 @@
-// Live requests of all nodes, and the busiest clients and paths.
+// Live requests of all nodes, the busiest clients, and the busiest or slowest paths.
 
 import {
   button,
@@ -65,19 +65,29 @@ function useTail(filter) {
 
 export function trafficPage() {
   const filter = url`rule=${param("rule")}&status=${param("status")}&client=${param("client")}`;
-  const live = useTail(filter);
+  const live = useTail(filter + url`&slower_than=${param("slower")}`);
+  const sort = url`sort=${param("sort") || "requests"}`;
   /** @type {Resource<Api.Top>} */
-  const top = use(`/roo/v1/top?${filter}&limit=8`, { every: 3, slot: "top" });
+  const top = use(`/roo/v1/top?${filter}&${sort}&limit=8`, { every: 3, slot: "top" });
   const missing = top.data?.nodes.missing.length ?? 0;
   const statuses = segmented("Status", "status", [
     ["", "All"],
     ["4xx", "4xx"],
     ["5xx", "5xx"],
   ]);
+  const order = segmented("Order", "sort", [
+    ["", "Requests"],
+    ["time", "Time"],
+  ]);
+  const durations = segmented("Duration", "slower", [
+    ["", "Any"],
+    ["1s", "Over 1 s"],
+  ]);
   const togglePause = () => Object.assign(tail, { paused: tail.paused ? null : tail.requests });
   const actions = h(
     "div.actions",
     tail.dropped > 0 && h("span.muted", `${count(tail.dropped)} dropped`),
+    durations,
     button(tail.paused ? "Resume" : "Pause", togglePause),
   );
   return [
@@ -87,7 +97,7 @@ export function trafficPage() {
     h(
       "div.columns.even.level",
       card("Top clients", loaded(top, clientTable)),
-      card("Top paths", loaded(top, pathTable)),
+      card("Top paths", loaded(top, pathTable), order),
     ),
     card("Live requests", loaded(live, requestTable), actions),
   ];
@@ -133,6 +143,7 @@ function pathTable({ paths }) {
       "grow",
     ],
     ...COUNTS,
+    ["Time", (row) => h("span", { title: `Longest: ${milliseconds(row.max_ms)}` }, milliseconds(row.mean_ms)), "number"],
   ]);
 }
 
