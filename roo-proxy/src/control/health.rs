@@ -31,17 +31,38 @@ impl Control {
     /// The health of a rule; `None` if there is no such rule. Does not wait for names to resolve.
     pub fn route_health(&self, rule: &RuleKey) -> Option<RouteHealth> {
         let entry = Arc::clone(self.0.routes.load().entry(rule)?);
-        let (upstreams, group, now) = (&entry.upstreams, renewed(&self.0, &entry), Instant::now());
+        Some(self.health_of(&entry))
+    }
+
+    /// The instances of a rule's standby, each with whether it has responded or passed a health check.
+    pub fn standby_instances(&self, rule: &RuleKey) -> Vec<(UpstreamView, bool)> {
+        let standby = self.0.routes.load().entry(rule).and_then(|entry| entry.standby.clone());
+        let Some(standby) = standby else { return Vec::new() };
+
+        let instances = self.health_of(&standby).instances;
+        let addresses: Vec<String> = contacted(&standby).iter().map(|instance| instance.address.to_string()).collect();
+        let with_contact = |instance: UpstreamView| {
+            let is_contacted = addresses.contains(&instance.address);
+            (instance, is_contacted)
+        };
+        instances.into_iter().map(with_contact).collect()
+    }
+
+    fn health_of(&self, entry: &Entry) -> RouteHealth {
+        let upstreams = &entry.upstreams;
+        let group = renewed(&self.0, entry);
+        let now = Instant::now();
+
         let is_in_catalog = !group.has_names() && upstreams.list.iter().all(|upstream| upstream.service().is_some());
         let has_evidence = upstreams.requests() > 0
             || upstreams.tracks_health()
             || is_in_catalog
             || group.members.iter().any(|member| member.instance.readiness.fails_probe());
-        Some(RouteHealth {
-            instances: group.members.iter().map(|member| upstream(&entry, member, &HashMap::new(), now)).collect(),
+        RouteHealth {
+            instances: group.members.iter().map(|member| upstream(entry, member, &HashMap::new(), now)).collect(),
             is_known: (has_evidence || group.members.is_empty()) && !is_pending(&group),
-            is_scaled: self.is_scaled(&entry),
-        })
+            is_scaled: self.is_scaled(entry),
+        }
     }
 
     /// The rules with an unhealthy instance or without any, each with whether it has no healthy one. Leaves out those that

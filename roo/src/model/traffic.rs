@@ -76,6 +76,8 @@ pub(crate) struct Traffic {
     pub(crate) now: u64,
     pub(crate) series: Series,
     pub(crate) hour: Totals,
+    /// The last 15 minutes.
+    pub(crate) quarter_hour: Totals,
     /// About the last five minutes.
     pub(crate) recent: Totals,
     pub(crate) recent_seconds: u64,
@@ -129,6 +131,8 @@ pub(crate) struct RouteHealth {
     #[serde(flatten)]
     pub(crate) summary: Health,
     pub(crate) instances: Vec<InstanceHealth>,
+    /// The instances of the route's standby. They do not count in `healthy` and `total`.
+    pub(crate) standby: Vec<InstanceHealth>,
     pub(crate) nodes: AnsweringNodes,
 }
 

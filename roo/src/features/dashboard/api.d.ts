@@ -92,6 +92,8 @@ declare namespace Api {
   }
 
   interface Traffic extends Figures {
+    hour: Totals;
+    quarter_hour: Totals;
     recent: Totals;
     recent_seconds: number;
     by_node: { id: string; recent: Totals; recent_seconds: number }[];
@@ -127,6 +129,7 @@ declare namespace Api {
       cause: string | null;
       contacted: boolean;
     }[];
+    standby?: Upstreams["instances"];
   }
 
   type RouteDocument = Record<string, unknown>;

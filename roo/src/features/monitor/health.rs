@@ -18,6 +18,8 @@ use crate::model::traffic::{Health, InstanceHealth, RouteHealth, UpstreamState};
 const TOPIC: &str = "route-health/1";
 /// The question is a rule, and the answer the addresses of its instances that have responded.
 const CONTACTED_TOPIC: &str = "route-contacted/1";
+/// The question is a [`StandbyQuestion`], and the answer a [`StandbyView`].
+const STANDBY_TOPIC: &str = "standby-instances/1";
 
 /// Keeps an answer below the size limit of calls. Routes beyond it have the state `unknown`.
 const INSTANCES_MAX: usize = 5000;
@@ -28,6 +30,19 @@ struct View {
     is_known: bool,
     is_scaled: bool,
     instances: Vec<Instance>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StandbyQuestion {
+    rule: String,
+}
+
+/// One node's view of one route's standby.
+#[derive(Default, Serialize, Deserialize)]
+struct StandbyView {
+    instances: Vec<Instance>,
+    /// The addresses of those that have responded.
+    contacted: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -42,6 +57,15 @@ struct Instance {
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, CONTACTED_TOPIC, |monitor, rule: String| async move {
         rule.parse::<RuleKey>().map(|rule| monitor.control.contacted_instances(&rule)).unwrap_or_default()
+    });
+    calls::serve_json(monitor, STANDBY_TOPIC, |monitor, question: StandbyQuestion| async move {
+        let instances = question.rule.parse::<RuleKey>().map(|rule| monitor.control.standby_instances(&rule));
+        let mut view = StandbyView::default();
+        for (instance, is_contacted) in instances.unwrap_or_default().into_iter().take(INSTANCES_MAX) {
+            view.contacted.extend(is_contacted.then(|| instance.address.clone()));
+            view.instances.push(instance.into());
+        }
+        view
     });
     calls::serve(monitor, TOPIC, |monitor, rules: Vec<String>| async move {
         let mut free = INSTANCES_MAX;
@@ -78,7 +102,25 @@ impl Monitor {
         for instance in &mut health.instances {
             instance.contacted = contacted.answered.iter().any(|(_, addresses)| addresses.contains(&instance.address));
         }
+        if statuses.facts(&rule).standby.is_some() {
+            health.standby = self.standby_instances(rule).await;
+        }
         health
+    }
+
+    async fn standby_instances(&self, rule: String) -> Vec<InstanceHealth> {
+        let question = StandbyQuestion { rule };
+        let answers = calls::ask_each(&self.store, calls::TIMEOUT, |node, timeout| {
+            calls::ask_json::<StandbyView>(&self.store, node, STANDBY_TOPIC, &question, timeout)
+        })
+        .await;
+
+        let views = &answers.answered;
+        let mut instances = merge_instances(views.iter().map(|(node, view)| (node, &view.instances[..])));
+        for instance in &mut instances {
+            instance.contacted = views.iter().any(|(_, view)| view.contacted.contains(&instance.address));
+        }
+        instances
     }
 
     /// The health of each rule.
@@ -92,16 +134,16 @@ impl Monitor {
             if route.is_some_and(|route| route.to.upstreams().is_empty() && route.settings().closed.is_none()) {
                 summary.state = "none".to_owned();
             }
-            RouteHealth { summary, instances, nodes: answers.coverage() }
+            RouteHealth { summary, instances, standby: Vec::new(), nodes: answers.coverage() }
         };
         rules.iter().enumerate().map(health).collect()
     }
 }
 
-fn merge(views: &[(&Node, &View)], status: &Status) -> (Health, Vec<InstanceHealth>) {
+fn merge_instances<'a>(views: impl Iterator<Item = (&'a Node, &'a [Instance])>) -> Vec<InstanceHealth> {
     let mut merged = BTreeMap::new();
-    for (node, view) in views {
-        for seen in &view.instances {
+    for (node, instances) in views {
+        for seen in instances {
             let instance = merged.entry((&seen.upstream, &seen.address)).or_insert_with(|| {
                 let Instance { upstream, address, state, cause, .. } = seen.clone();
                 InstanceHealth { upstream, address, state, active: 0, cause, down_on: Vec::new(), contacted: false }
@@ -116,8 +158,11 @@ fn merge(views: &[(&Node, &View)], status: &Status) -> (Health, Vec<InstanceHeal
             }
         }
     }
+    merged.into_values().collect()
+}
 
-    let instances: Vec<InstanceHealth> = merged.into_values().collect();
+fn merge(views: &[(&Node, &View)], status: &Status) -> (Health, Vec<InstanceHealth>) {
+    let instances = merge_instances(views.iter().map(|(node, view)| (*node, &view.instances[..])));
     let healthy = instances.iter().filter(|merged| merged.state == UpstreamState::In).count();
     let state = if status.verdict.state == RouteState::Closed {
         RouteState::Down.as_str()
@@ -140,6 +185,7 @@ mod tests {
     #[test]
     fn messages_match_their_samples() {
         crate::store::topic_samples::check::<String, Vec<String>>(CONTACTED_TOPIC);
+        crate::store::topic_samples::check_json::<StandbyQuestion, StandbyView>(STANDBY_TOPIC);
         crate::store::topic_samples::check::<Vec<String>, Vec<Option<View>>>(TOPIC);
     }
 }

@@ -151,6 +151,7 @@ impl Monitor {
             now: window.now,
             series,
             hour: Totals::sum(&merged).summary(),
+            quarter_hour: Totals::sum(&merged[merged.len() - merged.len() / 4..]).summary(),
             recent: recent.summary(),
             recent_seconds,
             complete: answers.answered.iter().all(|(_, answer)| answer.is_complete),

@@ -78,8 +78,13 @@ export function facts(rows) {
   const known = rows.filter(([, value]) => value || value === 0);
   return h(
     "dl.facts",
-    known.map(([name, value]) => h("div", h("dt", name), h("dd", value))),
+    known.map(([name, value]) => h("div", h("dt", breakable(name)), h("dd", value))),
   );
+}
+
+/** Lets a name such as `auth.forward.copy_headers` wrap between its words. @param {string} name */
+function breakable(name) {
+  return name.split(/(?<=[._])/).flatMap((part, index) => (index ? [h("wbr"), part] : [part]));
 }
 
 /** A field that is bound to a URL parameter and resets the paging. @param {string} label */

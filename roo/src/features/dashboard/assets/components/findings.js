@@ -59,13 +59,14 @@ export function pageOf({ check, subject }) {
 export function findingList(findings, omitted = 0, onAccepted) {
   const item = (/** @type {Api.Finding} */ finding) => {
     const link = pageOf(finding)?.link;
+    const isLinked = Boolean(link) && link !== location.hash;
     return h(
       "li",
       { class: finding.severity },
       h("span", { role: "img", "aria-label": finding.severity }, icon(finding.severity)),
-      h("div", h("p", prose(sentence(finding))), h("p.hint", prose(capitalized(finding.fix)))),
+      h("div", h("p", prose(sentence(finding, isLinked))), h("p.hint", prose(capitalized(finding.fix)))),
       acceptButton(finding, onAccepted),
-      link && link !== location.hash && h("a.button", { href: link }, "View"),
+      isLinked && h("a.button", { href: link }, "View"),
     );
   };
   return h("ul.findings", findings.map(item), omitted > 0 && h("li.muted", `and ${count(omitted)} more`));
@@ -86,7 +87,10 @@ export function pastProblems(rule) {
   return ended.length > 0 && card("Past problems", findingList(shown, ended.length - shown.length));
 }
 
-/** A name at the start of a message keeps its case. @param {Api.Finding} finding */
-function sentence({ message }) {
-  return /^[a-z]+ /.test(message) ? capitalized(message) : message;
+/** @param {Api.Finding} finding @param {boolean} isLinked whether a link leads to the page of its subject */
+function sentence({ check, message }, isLinked) {
+  // The certificate's page has the time of the next try and the CA's own words. The fix says what they mean.
+  const text = isLinked && check === "certificate" ? message.replace(/(failed (?:once|\d+ times)), .*/s, "$1") : message;
+  // A name at the start of a message keeps its case.
+  return /^[a-z]+ /.test(text) ? capitalized(text) : text;
 }

@@ -129,6 +129,11 @@ export function author(name) {
   return name === "open" ? "an anonymous user" : name;
 }
 
+/** The value of a setting for people: a size such as 52428800 is `50 MiB`. @param {string} name @param {string} value */
+export function settingText(name, value) {
+  return /(^|[._])bytes($|_)/.test(name) && /^\d+$/.test(value) ? bytes(Number(value)) : value;
+}
+
 /** A document as dotted field names with their values. @param {unknown} value @returns {[string, string][]} */
 export function flatten(value, name = "") {
   if (Array.isArray(value) && value.length && value.every((item) => typeof item !== "object")) {

@@ -1,7 +1,6 @@
 // The data of the charts: the points of the chosen time range, with its route changes and problems.
 
 import { url } from "./api.js";
-import { duration } from "./format.js";
 import { use } from "./resources.js";
 import { param } from "./router.js";
 
@@ -61,8 +60,8 @@ export function useTimeline(rule, latest) {
   const step = data.step * (isLive ? Math.ceil(span / LIVE_POINTS_MAX / data.step) : 1);
   const inRange = toPoints(data, step).slice(-Math.floor(seconds / step) - 1);
   const points = inRange.slice(firstRecorded(inRange.map((point) => point.seconds)));
-  const recorded = "recent" in data ? data.recent_seconds : data.series.seconds.reduce((sum, part) => sum + part);
-  const totals = "recent" in data ? data.recent : data.total;
+  const covered = isLive ? data.series.seconds.slice(-seconds / data.step) : data.series.seconds;
+  const recorded = covered.reduce((sum, part) => sum + part);
   const index = (/** @type {number} */ time) => Math.min(points.length - 1, Math.floor((time - points[0].time) / step));
   const mark = (/** @type {number} */ start, /** @type {number} */ end, /** @type {string} */ text, tone = "") =>
     index(end) >= 0 ? [{ from: Math.max(0, index(start)), to: index(end), text, tone }] : [];
@@ -70,11 +69,18 @@ export function useTimeline(rule, latest) {
     const time = Date.parse(change.time ?? "") / 1000;
     return mark(time, time, `${change.rule} ${change.action}`);
   });
-  const problems = history.data?.problems.flatMap((it) => mark(it.start, it.end, it.message, it.severity)) ?? [];
-  const period = isLive ? duration(recorded) : label;
-  const summary = { ...totals, time: data.now, seconds: Math.max(1, recorded), missing: 0 };
+  // One name without a certificate says little about the traffic of all routes.
+  const marked = history.data?.problems.filter(({ check }) => rule || check !== "certificate") ?? [];
+  const problems = marked.flatMap((it) => mark(it.start, it.end, it.message, it.severity));
+  const summary = { ...totalsOf(data, seconds), time: data.now, seconds: Math.max(1, recorded), missing: 0 };
   const isShortened = points.length < inRange.length;
-  return { data: { points, isShortened, summary, period, step, changes, problems, figures: data } };
+  return { data: { points, isShortened, summary, period: label, step, changes, problems, figures: data } };
+}
+
+/** The totals of the chosen range. @param {Api.Traffic | Api.TrafficHistory} data @param {number} seconds */
+function totalsOf(data, seconds) {
+  if ("total" in data) return data.total;
+  return seconds < LIVE_SECONDS ? data.quarter_hour : data.hour;
 }
 
 /** Where a chart begins. @param {number[]} seconds recorded in each point */

@@ -13,6 +13,7 @@ import {
   status,
   tag,
   time,
+  VERBATIM,
 } from "../components/basics.js";
 import { cacheCard } from "../components/cache.js";
 import { rangePicker, trafficCharts } from "../components/charts.js";
@@ -27,7 +28,7 @@ import { table } from "../components/table.js";
 import { openReviewedForm, removalEffects } from "../forms/review.js";
 import { call, ROUTE_PREFIX, url } from "../lib/api.js";
 import { h, withValue } from "../lib/dom.js";
-import { author, capitalized, flatten, labelSource, NONE, parseRule } from "../lib/format.js";
+import { author, capitalized, flatten, labelSource, NONE, parseRule, settingText } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { href } from "../lib/router.js";
 import { mayWriteRoute } from "../lib/session.js";
@@ -129,8 +130,8 @@ function notices({ rule, error, paused, source, warnings }, state) {
 }
 
 /** @param {Api.RouteDetails} route @param {Api.Upstreams} upstreams */
-function instanceTable(route, { state, instances }) {
-  if (!instances.length) {
+function instanceTable(route, { state, instances, standby = [] }) {
+  if (!instances.length && !standby.length) {
     if (route.error) return empty("No instances", "A closed route forwards nothing.");
     if (state === "none") return empty("No upstream", "Roo responds to this route's requests itself.");
     if (state === "sleeping") return empty("The service is scaled to zero", "The next request starts it.");
@@ -141,8 +142,12 @@ function instanceTable(route, { state, instances }) {
     if (state !== "in") return status(state === "stopping" ? "info" : "error", capitalized(state));
     return contacted ? status("ok", "Healthy") : status("info", "Not contacted yet");
   };
-  return table(instances, ({ upstream, address }) => `${upstream} ${address}`, [
-    ["Address", (instance) => h("span.mono", { title: instance.upstream }, instance.address)],
+  const address = (/** @type {Api.Upstreams["instances"][number]} */ instance) => [
+    h("span.mono", { title: instance.upstream }, instance.address),
+    standby.includes(instance) && h("p.hint", "Standby"),
+  ];
+  return table([...instances, ...standby], (it) => `${it.upstream} ${it.address} ${standby.includes(it)}`, [
+    ["Address", address],
     ["Health", health],
     ["Cause", (instance) => h("span.muted", instance.cause ?? NONE), "wrap wide"],
     ["In flight", (instance) => instance.active, "number"],
@@ -159,7 +164,7 @@ function settings({ route, effective, policies = [], host_policies: covering = [
   /** @type {[string, import("../lib/dom.js").Child][]} */
   const rows = fields.map(([name, value]) => [
     name,
-    [h("span.mono", value), own.get(name) !== value && [" ", tag("inherited")]],
+    [h("span.mono", { title: value }, settingText(name, value)), own.get(name) !== value && [" ", tag("inherited")]],
   ]);
   const tags = (/** @type {string[]} */ names) => names.length > 0 && names.map((name) => [tag(name), " "]);
   const source = inherited && [
@@ -181,6 +186,17 @@ function confirmPause(rule) {
   const oninput = withValue((text) => {
     message = text;
   });
+  let exempt = "";
+  const exemptInput = () => {
+    const oninput = withValue((text) => {
+      exempt = text;
+    });
+    return h("input", { id: "exempt", value: exempt, oninput, placeholder: "203.0.113.7, 10.0.0.0/8", ...VERBATIM });
+  };
+  const body = () => {
+    const clients = exempt.split(/[\s,]+/).filter(Boolean);
+    return { ...(message && { message }), ...(clients.length > 0 && { allow_clients: clients }) };
+  };
   const effect = isHttp
     ? `Requests to this route${name ? "" : " and to the paths below it"} get a 503 until you resume it.`
     : "New connections are refused until you resume it.";
@@ -191,8 +207,9 @@ function confirmPause(rule) {
     fields: () => [
       h("p", effect),
       isHttp && h("div.field", h("label", { for: "message" }, "Message for visitors (optional)"), input()),
+      h("div.field", h("label", { for: "exempt" }, "Keep serving these addresses (optional)"), exemptInput()),
     ],
-    submit: () => call("PUT", url`/roo/v1/pauses/${rule}`, { body: message ? { message } : {} }),
+    submit: () => call("PUT", url`/roo/v1/pauses/${rule}`, { body: body() }),
   });
 }
 
