@@ -35,6 +35,7 @@ assets! {
     "components/findings.js",
     "components/flame-graph.js",
     "components/history.js",
+    "components/host-table.js",
     "components/icons.js",
     "components/overlays.js",
     "components/route-copy.js",

@@ -8,7 +8,7 @@ use roo_proxy::StandbyProblem;
 use serde::{Deserialize, Serialize};
 
 use super::node::{IS_IN_CONTAINER, ITEMS_MAX, Question, Rules};
-use super::stored_route;
+use super::{rule_in, stored_route};
 use crate::features::monitor::{Monitor, Selection, calls};
 use crate::features::routes::State;
 use crate::model::readiness::Problem;
@@ -36,8 +36,16 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 }
 
 fn own_answer(monitor: &Monitor, selection: &Selection) -> Answer {
-    // Every rule with a standby is among them.
-    let rules = monitor.select_rules(selection, &Rules::WithProblems);
+    let state = monitor.routes.state();
+    let rules = match selection {
+        // Every rule with a standby is among them.
+        Selection::All => Rules::WithProblems,
+        Selection::Prefixes(prefixes) => {
+            Rules::named(prefixes.iter().flat_map(|prefix| state.under(prefix)).map(|(key, _)| rule_in(key)))
+        }
+        Selection::Rule(rule) => Rules::named([rule]),
+    };
+    let rules = monitor.select_rules(selection, &rules);
     let selected = monitor.control.standby_problems(&rules, *IS_IN_CONTAINER).into_iter().take(RULES_MAX);
 
     let mut answer = Answer::new();

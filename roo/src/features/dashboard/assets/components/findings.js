@@ -90,7 +90,8 @@ export function pastProblems(rule) {
 /** @param {Api.Finding} finding @param {boolean} isLinked whether a link leads to the page of its subject */
 function sentence({ check, message }, isLinked) {
   // The certificate's page has the time of the next try and the CA's own words. The fix says what they mean.
-  const text = isLinked && check === "certificate" ? message.replace(/(failed (?:once|\d+ times)), .*/s, "$1") : message;
+  const text =
+    isLinked && check === "certificate" ? message.replace(/(failed (?:once|\d+ times)), .*/s, "$1") : message;
   // A name at the start of a message keeps its case.
   return /^[a-z]+ /.test(text) ? capitalized(text) : text;
 }

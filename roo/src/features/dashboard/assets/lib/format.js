@@ -129,9 +129,22 @@ export function author(name) {
   return name === "open" ? "an anonymous user" : name;
 }
 
-/** The value of a setting for people: a size such as 52428800 is `50 MiB`. @param {string} name @param {string} value */
-export function settingText(name, value) {
-  return /(^|[._])bytes($|_)/.test(name) && /^\d+$/.test(value) ? bytes(Number(value)) : value;
+/** The settings that the API gives in bytes. */
+const SIZES = ["max_body_bytes", "buffer.max", "cache.max_body"];
+/** @type {[string, number][]} */
+const SIZE_UNITS = [
+  ["GiB", 2 ** 30],
+  ["GB", 1e9],
+  ["MiB", 2 ** 20],
+  ["MB", 1e6],
+  ["KiB", 2 ** 10],
+  ["kB", 1e3],
+];
+
+/** In the largest unit that needs no rounding, such as `50 MiB`. @param {number} value */
+function exactSize(value) {
+  const [unit, size] = SIZE_UNITS.find(([, size]) => value > 0 && value % size === 0) ?? ["B", 1];
+  return `${count(value / size)} ${unit}`;
 }
 
 /** A document as dotted field names with their values. @param {unknown} value @returns {[string, string][]} */
@@ -141,5 +154,6 @@ export function flatten(value, name = "") {
   }
   const fields = value && typeof value === "object" && !Array.isArray(value) ? Object.entries(value) : [];
   if (fields.length) return fields.flatMap(([field, inner]) => flatten(inner, name ? `${name}.${field}` : field));
+  if (typeof value === "number" && SIZES.includes(name)) return [[name, exactSize(value)]];
   return name ? [[name, typeof value === "string" ? value : JSON.stringify(value)]] : [];
 }

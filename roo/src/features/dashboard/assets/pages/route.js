@@ -28,7 +28,7 @@ import { table } from "../components/table.js";
 import { openReviewedForm, removalEffects } from "../forms/review.js";
 import { call, ROUTE_PREFIX, url } from "../lib/api.js";
 import { h, withValue } from "../lib/dom.js";
-import { author, capitalized, flatten, labelSource, NONE, parseRule, settingText } from "../lib/format.js";
+import { author, capitalized, flatten, labelSource, NONE, parseRule } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { href } from "../lib/router.js";
 import { mayWriteRoute } from "../lib/session.js";
@@ -164,7 +164,7 @@ function settings({ route, effective, policies = [], host_policies: covering = [
   /** @type {[string, import("../lib/dom.js").Child][]} */
   const rows = fields.map(([name, value]) => [
     name,
-    [h("span.mono", { title: value }, settingText(name, value)), own.get(name) !== value && [" ", tag("inherited")]],
+    [h("span.mono", value), own.get(name) !== value && [" ", tag("inherited")]],
   ]);
   const tags = (/** @type {string[]} */ names) => names.length > 0 && names.map((name) => [tag(name), " "]);
   const source = inherited && [

@@ -52,10 +52,7 @@ export function routesPage() {
   const total = Number(routes.headers?.get("X-Roo-Total"));
   const summary = `${counted(total, search || states ? "matching host" : "host")} · traffic of the last 5 minutes`;
   const nothing = states ? empty("No route has this status", "Change the filter or the search.") : nothingFound(search);
-  const list = loaded(routes, (rows) => [
-    rows.length ? hostTable(rows) : nothing,
-    offsetPager(rows.length, total),
-  ]);
+  const list = loaded(routes, (rows) => [rows.length ? hostTable(rows) : nothing, offsetPager(rows.length, total)]);
   return [
     pageHeader("Routes", routes.headers && summary, addButton()),
     h(

@@ -143,7 +143,11 @@ function pathTable({ paths }) {
       "grow",
     ],
     ...COUNTS,
-    ["Time", (row) => h("span", { title: `Longest: ${milliseconds(row.max_ms)}` }, milliseconds(row.mean_ms)), "number"],
+    [
+      "Time",
+      (row) => h("span", { title: `Longest: ${milliseconds(row.max_ms)}` }, milliseconds(row.mean_ms)),
+      "number",
+    ],
   ]);
 }
 

@@ -33,7 +33,8 @@ pub(crate) struct Args {
 
 pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure> {
     if args.all {
-        let target = without_key_prefix(&args.rule).parse().map_err(|error| invalid_rule(&args.rule, &error))?;
+        let target: Target =
+            without_key_prefix(&args.rule).parse().map_err(|error| invalid_rule(&args.rule, &error))?;
         return remove_all(client, &target, args.consent).await;
     }
 
