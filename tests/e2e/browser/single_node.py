@@ -212,6 +212,10 @@ def live_requests_and_top_clients_are_shown(page):
     expect_text_only(page, card(page, "Top paths"), markup)
     expect(page.locator("main")).not_to_contain_text("card=")
 
+    with page.expect_request(re.compile("/roo/v1/top.*sort=time")):
+        button(card(page, "Top paths"), "Time").click()
+    expect(row(card(page, "Top paths"), markup)).to_contain_text(re.compile(r"\d m?s$"))
+
     button(live, "Pause").click()
     visit("/later")
     expect(row(card(page, "Top paths"), "/later")).to_be_visible()

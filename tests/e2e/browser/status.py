@@ -70,7 +70,7 @@ def the_list_is_filtered_and_sorted_by_its_url(page):
     expect(page.locator("tbody tr")).to_have_text([re.compile("flaky.test")])
     button(page, "Idle").click()
     for _ in range(2):
-        button(page, "Route").click()
+        button(page, "Host").click()
     page.reload()
     expect(page.locator("tbody tr")).to_have_text([re.compile("idle.test"), re.compile("wild.test")])
     assert send(NODE.api, "GET", "/roo/v1/routes?status=green", None, {})[0] == 400
@@ -146,6 +146,35 @@ def a_redirect_and_a_new_destination_are_described_in_words(page):
     expect(card(page, "History")).to_contain_text("Destination changed by an anonymous user")
 
 
+def a_host_is_one_row_that_opens_into_its_rules(page):
+    NODE.route("bakery.test:http", UPSTREAM)
+    NODE.route("bakery.test:http/;01", {"match": {"exact": "/xmlrpc.php"}, "respond": {"status": 403}})
+    NODE.route("bakery.test:http/shop/", "site:unpublished")
+    go(page, "/routes")
+    expect(row(page, "bakery.test")).to_have_text([re.compile("3 routes.*Down")])
+    row(page, "bakery.test").get_by_text("3 routes").click()
+    expect(row(page, "bakery.test")).to_have_count(4)
+    expect(row(page, "= /xmlrpc.php")).to_contain_text("Respond 403")
+    screenshot(page, "hosts")
+    button(page, "bakery.test").click()
+    expect(row(page, "bakery.test")).to_have_count(1)
+
+
+def a_route_page_shows_its_standby_and_sizes_and_its_pause_exempts_an_office(page):
+    NODE.route("office.test:http", {"to": UPSTREAM, "standby": "http://127.0.0.1:3", "max_body_bytes": "50MiB"})
+    go(page, "/routes/office.test:http")
+    expect(row(card(page, "Instances"), "127.0.0.1:3")).to_contain_text("Standby")
+    expect(card(page, "Policies and settings")).to_contain_text("50 MiB")
+    expect(card(page, "Requests").locator("header")).to_contain_text("last 1 hour")
+
+    button(page, "Pause").click()
+    page.get_by_label("Keep serving these addresses").fill("127.0.0.1, 192.0.2.0/24")
+    screenshot(page, "pause")
+    button(page.get_by_role("dialog"), "Pause").click()
+    expect(button(page, "Resume")).to_be_visible()
+    assert NODE.visit("office.test") == 200
+
+
 def a_percentile_beyond_the_histogram_is_not_understated(page):
     script = """async () => {
         const url = performance.getEntriesByType("resource").find(({ name }) => name.endsWith("/lib/format.js")).name;
@@ -192,5 +221,7 @@ run(
     the_charts_of_a_new_node_begin_at_its_start,
     long_ranges_mark_changes_problems_and_gaps,
     a_redirect_and_a_new_destination_are_described_in_words,
+    a_host_is_one_row_that_opens_into_its_rules,
+    a_route_page_shows_its_standby_and_sizes_and_its_pause_exempts_an_office,
     a_percentile_beyond_the_histogram_is_not_understated,
 )
