@@ -177,16 +177,20 @@ impl Writer {
     fn look(&mut self) {
         let Some(current) = self.routes.borrow_and_update().clone() else { return };
         self.seen = self.snapshots.borrow_and_update().clone();
-        self.led = instances::led_to(&current);
-        // Whoever may come to write has to know the tasks of what routes lead to.
-        self.handle.follow(self.led.clone());
+
+        // A node without a Swarm manager writes nothing, so a change of one route need not make it read all.
+        if matches!(self.seen.state, State::Connecting | State::Watching) {
+            self.led = instances::led_to(&current);
+            self.handle.follow(self.led.clone());
+            let stored = current.iter().filter_map(|(key, stored)| Some((key, stored.revision, stored.route()?)));
+            self.own_stopped = stopped::list(SOURCE_PREFIX, &self.seen, stored);
+        }
+
         // What was seen of services that are no longer seen says nothing.
         let is_watching = self.seen.state == State::Watching;
         self.lag = level::lag(&self.store);
         let Plan { changes, conflicts } =
             if is_watching { plan(&self.seen, &current, &self.stopped, self.lag.as_ref()) } else { Plan::default() };
-        let stored = current.iter().filter_map(|(key, stored)| Some((key, stored.revision, stored.route()?)));
-        self.own_stopped = stopped::list(SOURCE_PREFIX, &self.seen, stored);
         self.report = Report::of(&self.seen, &conflicts).with_updates(&self.seen, &self.handle).into_value();
         if is_watching || !matches!(self.seen.state, State::Unreachable { .. }) {
             tell(&self.conflicts, conflicts);
