@@ -26,6 +26,32 @@ fn site(body: &str) -> String {
 }
 
 #[tokio::test]
+async fn no_imported_rule_inherits_a_guard_that_nginx_does_not_apply() -> Result<()> {
+    let context = Context::new();
+    let roo = Cli::offline(&context);
+    roo.write(
+        "shop.conf",
+        "server { listen 443 ssl; server_name shop.test; root /srv/www;
+            location / { deny 192.0.2.0/24; proxy_pass http://app; }
+            location /static/ { }
+            location /lan/ { allow 10.0.0.0/8; deny all; proxy_pass http://lan; }
+            location /hook/ { proxy_pass http://hook; } }
+        server { listen 80; server_name shop.test; location / { proxy_pass http://app; } }",
+    )?;
+    let imported = roo.json("apply --from nginx shop.conf --print --json").await?;
+
+    let mut table = roo_proxy::RouteTable::default();
+    let mut keys = Vec::new();
+    for (name, route) in imported["routes"].as_object().into_iter().flatten() {
+        let key = roo_route::RuleKey::parse_typed(name, roo_route::Scheme::Https)?;
+        table.set_rule(&key, route.as_str().map_or_else(|| route.to_string(), str::to_owned).parse()?);
+        keys.push(key);
+    }
+    ensure!(keys.len() > 4 && keys.iter().all(|key| table.inheritance(key).is_none()), "{imported}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn nginx_gives_the_same_routes_from_a_tree_a_file_and_its_dump() -> Result<()> {
     let context = Context::new();
     let (roo, here) = (Cli::offline(&context), context.dir().display());
