@@ -67,7 +67,7 @@ mod public_suffix;
 mod schedule;
 mod storage;
 
-pub use cert::import::{IMPORTED, ImportError, text_of};
+pub use cert::import::{IMPORTED, ImportError};
 pub use cert::internal_ca::{
     CaCertificate, CaFacts, InternalError, internal_ca_facts, internal_root_ends, internal_root_pem,
 };
@@ -88,8 +88,8 @@ pub use config::settings::Settings;
 pub use config::transport::{Exchange, Transport};
 pub use directories::{LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING};
 pub use dns::{
-    AcmeDns, AcmeDnsAccount, AddressRecords, DnsConfig, DnsHook, DnsProvider, DnsProviderKind, DnsUpdate, DnsVariables,
-    DnsWriter, PublishedAddresses, ServedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
+    AcmeDns, AcmeDnsAccount, AddressRecords, DnsConfig, DnsHook, DnsProvider, DnsUpdate, DnsVariables, DnsWriter,
+    PublishedAddresses, ServedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
 };
 pub use error::{AuthorityError, OrderErrorKind};
 pub use http_client::Verifier;

@@ -34,11 +34,11 @@
 //! # Layout
 //!
 //! Layers, lowest first: `boolean`, `subnets`, `snapshot` (the published types), `labels` (labels to routes, without I/O),
-//! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service),
+//! `translate` (Traefik's and nginx-proxy's settings to Roo's labels), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service),
 //! `bootstrap` (whether a task may start a cluster), `installation` (the commands that handle a task), `volumes` (forgotten data volumes),
 //! `watch` (the loops that publish snapshots).
 //!
-//! The converters for the files of nginx and Caddy are re-exported from `roo-import`.
+//! The converters for the files of nginx and Caddy are in `roo-import`.
 
 mod boolean;
 mod bootstrap;
@@ -63,15 +63,12 @@ pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
-    Kin, KinError, KinNetwork, Placement, PublishedPort, is_in_container, kin, meant, own_ports, placement,
-    proxied_ipv6_ports, publication, published_ports,
-};
-pub use roo_import::{
-    Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors, traefik_differences,
+    Kin, KinError, KinNetwork, Placement, is_in_container, kin, meant, own_ports, placement, proxied_ipv6_ports,
+    publication,
 };
 pub use snapshot::{
-    Exposed, LabelRoute, LocalTask, OtherProxy, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret,
-    Service, Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
+    Exposed, LabelRoute, LocalTask, OtherProxy, Outage, OutageCause, OutageSummary, Ports, Problem, ProblemKind, Scale,
+    ScaledContainer, Secret, Service, Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
 };
 pub use subnets::Subnets;
 pub use translate::{
@@ -80,14 +77,11 @@ pub use translate::{
 };
 pub use volumes::{UnusedVolume, unused_volumes};
 pub use watch::config::{Config, LabelFeed};
-pub use watch::containers::{
-    Containers, Started, follow_containers, follow_containers_with_diagnoses, follow_containers_with_file,
-};
+pub use watch::containers::{Containers, Started, follow_containers};
 pub use watch::deployments::{Deployments, Update, UpdateFailure};
 pub use watch::events::Stopping;
 pub use watch::images::{ToldImages, exposed_ports, look_at_images};
 pub use watch::network_mode::has_own_loopback;
-pub use watch::outage::{Diagnoses, Diagnosis};
 pub use watch::probe::{DaemonProbe, DaemonStatus};
 pub use watch::tasks::unshared;
 pub use watch::{Handle, RescanError, Watcher, watch};

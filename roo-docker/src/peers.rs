@@ -11,7 +11,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::{fs, time::Duration};
 
-use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::engine::model::{Endpoint, OwnService};
@@ -138,37 +137,6 @@ pub async fn placement(host: Option<&str>, tls: Option<&Tls>) -> Result<Placemen
             Err(error) => return Err(error.into()),
         };
         Ok(Placement { service: service.id, node, wanted })
-    })
-    .await
-}
-
-/// A TCP port that a Swarm service publishes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PublishedPort {
-    /// The port in the container.
-    pub target: u16,
-    /// Whether it is published through the ingress routing mesh, which replaces the client's address.
-    pub is_ingress: bool,
-}
-
-/// The TCP ports that this process's service publishes; `None` on a worker, which is not told. Bounded as [`kin`] is.
-///
-/// # Errors
-/// As [`kin`].
-pub async fn published_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Option<Vec<PublishedPort>>, KinError> {
-    let engine = Engine::connect(host, tls)?;
-    let port = |port: &Value| {
-        let target = port["TargetPort"].as_u64()?.try_into().ok()?;
-        let is_tcp = port["Protocol"].as_str().is_none_or(|protocol| protocol == "tcp");
-        is_tcp.then(|| PublishedPort { target, is_ingress: port["PublishMode"] != "host" })
-    };
-    within(async {
-        let (own, _) = own(&engine).await?;
-        match engine.service_ports(&own.id).await {
-            Ok(ports) => Ok(Some(ports.iter().filter_map(port).collect())),
-            Err(EngineError::NotManager { .. }) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
     })
     .await
 }

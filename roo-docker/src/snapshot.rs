@@ -1,7 +1,5 @@
 //! What was seen of the swarm at one moment.
 
-pub(crate) mod task_images;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -86,13 +84,14 @@ pub struct Service {
     #[serde(skip)]
     pub closes_unnamed: bool,
     /// Metadata for its instances, from the `roo.metrics.*` labels. Its tasks are registered even without a route.
-    /// It also has the [image](Self::image_of) of each task; [`Self::label_metadata`] leaves those out, and so
-    /// does the serialized form.
-    #[serde(skip_serializing_if = "task_images::lacks_labels", serialize_with = "task_images::serialize_labels")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
     /// How Roo may scale it. Its tasks are registered even without a route.
     #[serde(skip)]
     pub scale: Option<Scale>,
+    /// If it is scaled, the images that a start would run: that of its spec, or those of its containers.
+    #[serde(skip)]
+    pub next_images: BTreeSet<String>,
     /// It is not there any more, though it may come back: another service may have what it had.
     #[serde(skip)]
     pub is_gone: bool,
@@ -134,8 +133,16 @@ impl Service {
 
     /// Its outage, unless its container has just exited and requests still wait for a restart.
     #[must_use]
-    pub fn reported_outage(&self) -> Option<&Outage> {
-        self.outage.as_ref().filter(|outage| !self.awaited || outage.cause != OutageCause::Exited)
+    pub fn reported_outage(&self) -> Option<OutageSummary> {
+        let outage = self.outage.as_ref().filter(|outage| !self.awaited || outage.cause != OutageCause::Exited)?;
+        Some(OutageSummary { service: self.name.clone(), cause: outage.cause, message: outage.message() })
+    }
+
+    /// `images` is by the id of a container or of a Swarm service.
+    pub(crate) fn set_next_images(&mut self, images: &BTreeMap<String, String>) {
+        let Some(scale) = &self.scale else { return };
+        let ids = scale.containers.iter().map(|container| &container.id).chain([&self.id]);
+        self.next_images = ids.filter_map(|id| images.get(id)).filter(|image| !image.is_empty()).cloned().collect();
     }
 
     /// Whether its labels ask for any origin, rightly or not, or may do so.
@@ -143,7 +150,7 @@ impl Service {
         !self.routes.is_empty()
             || !self.faulty.is_empty()
             || self.unclear
-            || self.label_metadata().next().is_some()
+            || !self.metadata.is_empty()
             || self.scale.is_some()
     }
 }
@@ -196,6 +203,9 @@ pub struct Task {
     /// The id of the network that its address is in, if that ends at its machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bridge: Option<String>,
+    /// The id or the digest of its image, if Docker has one.
+    #[serde(skip)]
+    pub image: Option<String>,
 }
 
 /// What becomes of a task.
@@ -209,8 +219,40 @@ pub enum TaskState {
 }
 
 /// Why a service that routes point to cannot take requests.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Outage {
+    /// The kind of cause.
+    pub cause: OutageCause,
+    /// Why the service has no task, with Docker's own error if there is one.
+    pub reason: String,
+    /// What to do, unless waiting helps or `reason` says it.
+    pub fix: Option<String>,
+}
+
+impl Outage {
+    pub(crate) fn new(cause: OutageCause, reason: impl Into<String>, fix: Option<String>) -> Self {
+        Self { cause, reason: reason.into(), fix }
+    }
+
+    /// The outage that a problem with networks amounts to.
+    pub(crate) fn unreachable(problem: &Problem) -> Self {
+        let reason = format!("it runs, but Roo cannot reach it: {}", problem.message);
+        Self::new(OutageCause::NoSharedNetwork, reason, None)
+    }
+
+    /// The reason and the fix in one text.
+    #[must_use]
+    pub fn message(&self) -> String {
+        match &self.fix {
+            Some(fix) => format!("{}; {fix}", self.reason),
+            None => self.reason.clone(),
+        }
+    }
+}
+
+/// An [`Outage`] as nodes store it and send it to each other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutageSummary {
     /// The service's full name.
     pub service: String,
     /// The kind of cause.
@@ -402,6 +444,20 @@ pub struct Problem {
     pub message: String,
     /// Whether routes are missing because of it.
     pub severity: Severity,
+    /// Whether it needs special treatment.
+    #[serde(skip)]
+    pub kind: ProblemKind,
+}
+
+/// The kinds of [`Problem`] that are not simply reported.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemKind {
+    /// Its message says it all.
+    Plain,
+    /// A label names a port that the image does not expose. These are the exposed ones.
+    PortNotExposed(Vec<u16>),
+    /// The service is closed until the user says what this proxy protected.
+    AwaitsConsent(OtherProxy),
 }
 
 /// How much a problem matters.

@@ -8,8 +8,10 @@ use super::host::HostPattern;
 use super::pattern::{self, Pattern};
 use super::{members, push};
 
+/// A test of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Condition {
+    /// The path is this one, or starts with it.
     Path(Literal),
     /// On the path.
     Regex(Pattern),
@@ -17,11 +19,15 @@ pub enum Condition {
     Field(&'static str, Value),
     /// A name in lower case, or `*.` and a name. Conditions on the host are decided for each origin.
     Host(String),
+    /// On the host.
     HostRegex(HostPattern),
     /// A matcher that cannot be translated exactly. Its rule is closed: see [`Condition::widened`].
     Unknown(String),
+    /// The condition does not hold.
     Not(Box<Condition>),
+    /// Every condition holds; true if there is none.
     All(Vec<Condition>),
+    /// One of the conditions holds; false if there is none.
     Any(Vec<Condition>),
 }
 
@@ -30,7 +36,9 @@ pub enum Condition {
 pub struct Literal {
     /// Percent-encoded.
     pub text: String,
+    /// Whether the path must end after `text`.
     pub is_whole: bool,
+    /// Whether `/Admin` matches `/admin`.
     pub ignores_case: bool,
 }
 
@@ -253,6 +261,7 @@ impl Condition {
         }
     }
 
+    /// The value of a route's `match`.
     pub fn to_match(&self) -> Value {
         let is_plain = |path: &Literal| !path.ignores_case && !path.text.contains(['*', ';', '%', '\\']);
         match self {

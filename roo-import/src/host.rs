@@ -5,6 +5,7 @@ use std::str::Chars;
 
 use regex::bytes::{Regex, RegexBuilder};
 
+/// A regular expression for hosts.
 #[derive(Debug, Clone)]
 pub struct HostPattern {
     regex: Regex,

@@ -14,21 +14,17 @@
 //! Layers, lowest first: `host` (regular expressions for hosts), `pattern` (for paths and
 //! headers), `condition` (request matchers), `template` (text with variables), `rule`, `general` (differences that all sites of a
 //! kind have), `request` (what is known about a request), `output` (the route file), `successors` (compares two imports),
-//! `nginx`, `caddy`, `hostname` (deprecated), `fuzz`.
+//! `nginx`, `caddy`, `fuzz`.
 //!
-//! The first three are public only for `roo-docker`, which reads Traefik's rules with them. They are not a stable API.
+//! Traefik's labels and files, and nginx-proxy's variables, become `roo.*` labels, so their translation is in `roo-docker/src/translate`.
+//! It reads Traefik's rules with the first three layers.
 
 mod caddy;
-#[doc(hidden)]
 pub mod condition;
 mod general;
-#[doc(hidden)]
 pub mod host;
-#[doc(hidden)]
-pub mod hostname;
 mod nginx;
 mod output;
-#[doc(hidden)]
 pub mod pattern;
 mod request;
 mod rule;
@@ -48,9 +44,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub use caddy::convert_caddy;
-#[doc(hidden)]
-pub use general::guarded_directories;
-pub use general::traefik_differences;
+pub use general::{guarded_directories, traefik_differences};
 pub use nginx::convert_nginx;
 use serde_json::Value;
 pub use successors::successors;

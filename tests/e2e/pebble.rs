@@ -47,7 +47,7 @@ pub fn ordering_at(start: Start, directory: &str, ca_file: &Path) -> Start {
 }
 
 /// Turns off the probe, and the staging attempt of earlier releases, so that no test relies on their defaults to stay on this machine.
-pub const LOCAL_ONLY: [&str; 2] = ["--acme-probe=false", "--acme-rehearsal=off"];
+pub const LOCAL_ONLY: [&str; 1] = ["--acme-probe=false"];
 
 /// A port that is free on 127.0.0.1 to 127.0.0.3.
 pub fn common_port() -> Result<u16> {
@@ -346,7 +346,7 @@ async fn a_limit_delays_no_routed_name_and_every_view_explains_the_wait_of_a_rat
     let (pebble, (hook, inbox)) = (Pebble::start(&context, port, Ipv4Addr::LOCALHOST).await?, webhook().await?);
     let start = ordering_at(Start::new(&context, "node").http(port), &pebble.directory(), &pebble.ca_file);
     let flags = format!(
-        "--acme-challenge http-01 --acme-limits orders=2/7d,exact=1/7d --acme-resolver {} --notify {} --notify-after 1s",
+        "--acme-challenge http-01 --acme-limits orders=2/7d --acme-resolver {} --notify {} --notify-after 1s",
         pebble.dns.address,
         hook.url()
     );

@@ -116,20 +116,6 @@ impl Certificate {
     }
 }
 
-/// The text of a file as people have it: in UTF-8, with a byte-order mark or without, or in the UTF-16 of some programs for
-/// Windows. What is no text is replaced; in PEM that can only be words around it.
-pub fn text_of(file: &[u8]) -> String {
-    let from_pairs = |number: fn([u8; 2]) -> u16| {
-        let numbers: Vec<u16> = file[2..].chunks_exact(2).map(|pair| number([pair[0], pair[1]])).collect();
-        String::from_utf16_lossy(&numbers)
-    };
-    match file {
-        [0xff, 0xfe, ..] => from_pairs(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => from_pairs(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file)).into_owned(),
-    }
-}
-
 /// A part of a PEM text.
 struct Block {
     label: String,
@@ -251,25 +237,6 @@ mod tests {
             let certificate = Certificate::import(&pki.leaf, &pki.key.serialize_pem()).unwrap();
             assert_eq!(certificate.details().unwrap().key, kind);
         }
-    }
-
-    #[test]
-    fn a_text_is_read_as_it_was_saved() {
-        let text = "Bag: Gr\u{fc}n\r\n-----BEGIN";
-        let pairs = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
-        };
-        for file in [
-            text.as_bytes().to_vec(),
-            format!("\u{feff}{text}").into_bytes(),
-            pairs(u16::to_le_bytes),
-            pairs(u16::to_be_bytes),
-        ] {
-            assert_eq!(text_of(&file), text);
-        }
-        // In Latin 1.
-        assert_eq!(text_of(b"Gr\xfcn -----BEGIN"), "Gr\u{fffd}n -----BEGIN");
-        assert_eq!((text_of(b""), text_of(b"\xff\xfe\0")), (String::new(), String::new()));
     }
 
     #[test]

@@ -45,8 +45,6 @@ pub struct AcmeConfig {
     pub limits: Limits,
     /// The profile to order by (draft-ietf-acme-profiles); `None` = the CA's default.
     pub profile: Option<String>,
-    /// Has no effect: no order is tried at a staging CA first.
-    pub rehearsal: Option<Box<AcmeConfig>>,
 }
 
 impl AcmeConfig {
@@ -66,24 +64,6 @@ impl AcmeConfig {
             challenges: Challenges::default(),
             limits: Limits::known(directory),
             profile: None,
-            rehearsal: None,
-        }
-    }
-
-    /// Its staging CA, if one is known: Let's Encrypt's.
-    pub fn known_rehearsal(&self) -> Option<Self> {
-        (self.directory == LETS_ENCRYPT_PRODUCTION).then(|| self.rehearsing(LETS_ENCRYPT_STAGING))
-    }
-
-    /// The same contact, trust and challenge types at another directory.
-    #[must_use]
-    pub fn rehearsing(&self, directory: &str) -> Self {
-        Self {
-            email: self.email.clone(),
-            extra_roots_pem: self.extra_roots_pem.clone(),
-            verifier: self.verifier.clone(),
-            challenges: self.challenges.clone(),
-            ..Self::at(directory)
         }
     }
 
@@ -319,12 +299,5 @@ mod tests {
         assert_eq!(Authority::from(AcmeConfig::lets_encrypt()).id(), Some(LETS_ENCRYPT_PRODUCTION));
         assert_eq!(Authority::Internal.id(), Some("internal"));
         assert_eq!(Authority::Off.id(), None);
-    }
-
-    #[test]
-    fn only_lets_encrypt_has_a_known_staging_ca() {
-        let production = at(LETS_ENCRYPT_PRODUCTION);
-        assert_eq!(production.known_rehearsal().map(|stage| stage.directory), Some(LETS_ENCRYPT_STAGING.to_owned()));
-        assert!(at("https://ca.example/directory").known_rehearsal().is_none());
     }
 }

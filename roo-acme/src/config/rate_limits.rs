@@ -26,29 +26,15 @@ pub struct Limits {
     pub orders: Option<Limit>,
     /// New certificates of a registered domain.
     pub domain: Option<Limit>,
-    /// Certificates of exactly the same names. Has no effect.
-    pub exact: Option<Limit>,
-    /// Failed validations of a name. Has no effect.
-    pub failures: Option<Limit>,
 }
 
 impl Limits {
     /// What the CA with this directory publishes, as of August 2026; nothing is known of CAs other than Let's Encrypt.
     pub fn known(directory: &str) -> Self {
         match directory {
-            LETS_ENCRYPT_PRODUCTION => Self {
-                orders: Limit::per(300, 3 * HOUR),
-                domain: Limit::per(50, 7 * DAY),
-                exact: Limit::per(5, 7 * DAY),
-                failures: Limit::per(5, HOUR),
-            },
+            LETS_ENCRYPT_PRODUCTION => Self { orders: Limit::per(300, 3 * HOUR), domain: Limit::per(50, 7 * DAY) },
             // Its limit on domains is none: 30,000 a second.
-            LETS_ENCRYPT_STAGING => Self {
-                orders: Limit::per(1_500, 3 * HOUR),
-                domain: None,
-                exact: Limit::per(30_000, 7 * DAY),
-                failures: Limit::per(200, HOUR),
-            },
+            LETS_ENCRYPT_STAGING => Self { orders: Limit::per(1_500, 3 * HOUR), domain: None },
             _ => Self::default(),
         }
     }
@@ -75,8 +61,6 @@ impl Limits {
         match name.trim() {
             "orders" => self.orders = limit,
             "domain" => self.domain = limit,
-            "exact" => self.exact = limit,
-            "failures" => self.failures = limit,
             _ => return Err(expected()),
         }
         Ok(())
@@ -203,7 +187,7 @@ mod tests {
         let seconds = |text: &str| text.parse().map(Duration::from_secs).map_err(|_| format!("`{text}`"));
         let mut limits = Limits::known(LETS_ENCRYPT_PRODUCTION);
         limits.set("orders=7/60", seconds).unwrap();
-        assert_eq!((limits.orders, limits.exact), (Limit::per(7, 60), Limit::per(5, 7 * DAY)));
+        assert_eq!((limits.orders, limits.domain), (Limit::per(7, 60), Limit::per(50, 7 * DAY)));
         for wrong in ["", "orders", "orders=5", "orders=0/5", "orders=5/0", "orders=5/x", "certs=5/5", "orders=-1/5"] {
             assert!(limits.set(wrong, seconds).is_err(), "{wrong}");
         }

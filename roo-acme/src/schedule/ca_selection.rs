@@ -160,7 +160,7 @@ mod tests {
 
     fn ca(name: &str) -> AcmeConfig {
         let limit = Some(Limit { count: 1, window: std::time::Duration::from_secs(100) });
-        let limits = Limits { orders: limit, domain: limit, exact: limit, failures: None };
+        let limits = Limits { orders: limit, domain: limit };
         AcmeConfig { limits, ..AcmeConfig::at(&format!("https://{name}.example/d")) }
     }
 

@@ -128,12 +128,6 @@ impl Engine {
         })
     }
 
-    /// The entries of `EndpointSpec.Ports` of one service.
-    pub(crate) async fn service_ports(&self, id: &str) -> Result<Vec<Value>, EngineError> {
-        let service: Value = self.get("inspect a service", &format!("/services/{id}")).await?;
-        Ok(service["Spec"]["EndpointSpec"]["Ports"].as_array().cloned().unwrap_or_default())
-    }
-
     /// Tasks of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
     pub(crate) async fn tasks(&self, which: &Which<'_>) -> Result<Vec<Listed>, EngineError> {
         self.get("list tasks", &format!("/tasks?filters={}", which.filters())).await

@@ -26,6 +26,8 @@ pub struct Description {
     pub container_labels: BTreeMap<String, String>,
     /// The environment variables that configure another proxy, and no others.
     pub environment: BTreeMap<String, String>,
+    /// The name of one of its containers, for Traefik's `.ContainerName`. A Swarm service has none.
+    pub container_name: Option<String>,
     /// Why its labels can't be read, if they can't; then there are none.
     pub labels_error: Option<String>,
     /// What the service's containers run; empty if it is not known.
@@ -66,6 +68,7 @@ impl Description {
             service_labels,
             container_labels,
             environment: environment(container["Env"].as_array().into_iter().flatten().filter_map(Value::as_str)),
+            container_name: None,
             labels_error,
             image: text(&container["Image"]).unwrap_or_default(),
             ports: Ports { published: tcp_ports(&spec["EndpointSpec"]["Ports"]), exposed: Exposed::NotAsked },

@@ -119,8 +119,7 @@ fn targets_in(value: &SettingValue) -> Vec<Target> {
 pub fn led_to(services: &[Service]) -> BTreeSet<String> {
     let routes = services.iter().flat_map(|service| &service.routes);
     let targets = routes.flat_map(|route| route.to.iter().cloned().chain(route.standby()));
-    let registered =
-        services.iter().filter(|service| service.label_metadata().next().is_some() || service.scale.is_some());
+    let registered = services.iter().filter(|service| !service.metadata.is_empty() || service.scale.is_some());
     targets
         .filter_map(|target| target.service())
         .chain(registered.map(|service| service.name.to_ascii_lowercase()))

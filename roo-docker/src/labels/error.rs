@@ -1,7 +1,7 @@
 //! What can be wrong with a label, in the words the user reads.
 
 use super::{guards, names_origins};
-use crate::snapshot::{Problem, Severity};
+use crate::snapshot::{Problem, ProblemKind, Severity};
 
 /// A fault of one label. Its text names the value and the fix; the label's name stands beside it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ pub(crate) enum Fault {
     )]
     PortAmbiguous { port: u16, others: Vec<u16>, example: String },
     #[error(
-        "routes to port {port}, but {EXPOSES_ONLY} {}: correct it, unless the service really listens on \
+        "routes to port {port}, but the image exposes only {}: correct it, unless the service really listens on \
          {port}",
         ports(.exposed)
     )]
@@ -167,16 +167,13 @@ pub(crate) enum Fault {
     NoSharedNetwork { networks: Vec<String> },
 }
 
-/// A released [`Problem`] cannot get a field for its kind, so these words identify [`Fault::PortNotExposed`].
-const EXPOSES_ONLY: &str = "the image exposes only";
-
 impl Problem {
     /// If the only problem is a port that the image does not expose, a clause such as "the image exposes only the port 80".
     /// Many applications listen on such a port, so the clause matters only once a connection is refused.
     #[must_use]
-    pub fn exposed_ports(&self) -> Option<&str> {
-        let start = self.message.find(EXPOSES_ONLY).filter(|_| self.severity == Severity::Warning)?;
-        self.message[start..].split(':').next()
+    pub fn exposed_ports(&self) -> Option<String> {
+        let ProblemKind::PortNotExposed(exposed) = &self.kind else { return None };
+        Some(format!("the image exposes only {}", ports(exposed)))
     }
 }
 
@@ -187,6 +184,13 @@ impl Fault {
             Self::UnknownGuard { nearest } => Some(nearest),
             Self::Unknown { .. } => Some(label),
             _ => (self.severity() == Severity::Error && guards::closes_when_invalid(label)).then_some(label),
+        }
+    }
+
+    pub(crate) fn kind(&self) -> ProblemKind {
+        match self {
+            Self::PortNotExposed { exposed, .. } => ProblemKind::PortNotExposed(exposed.clone()),
+            _ => ProblemKind::Plain,
         }
     }
 

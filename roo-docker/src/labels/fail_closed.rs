@@ -49,7 +49,7 @@ impl LabelRoute {
 impl Setting {
     /// Whether it says who gets in.
     #[must_use]
-    pub fn is_guard(&self) -> bool {
+    pub(crate) fn is_guard(&self) -> bool {
         guards::protects(&self.label)
     }
 

@@ -232,7 +232,13 @@ impl Sheet {
 impl Fault {
     /// This fault of `label` as a problem of `service`.
     pub(crate) fn problem(&self, service: &str, label: String) -> Problem {
-        Problem { service: service.to_owned(), message: format!("{label} {self}"), label, severity: self.severity() }
+        Problem {
+            service: service.to_owned(),
+            message: format!("{label} {self}"),
+            label,
+            severity: self.severity(),
+            kind: self.kind(),
+        }
     }
 }
 

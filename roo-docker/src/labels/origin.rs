@@ -138,7 +138,7 @@ impl LabelRoute {
 
     /// The part of the rule's key that follows the origin: empty, `/api/` or `/api/;beta`.
     #[must_use]
-    pub fn below_origin(&self) -> String {
+    pub(crate) fn below_origin(&self) -> String {
         match (&self.path, &self.name) {
             (path, Some(name)) => format!("{};{name}", path.as_deref().unwrap_or("/")),
             (path, None) => path.clone().unwrap_or_default(),

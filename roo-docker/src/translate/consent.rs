@@ -10,13 +10,11 @@ use roo_route::RuleKey;
 
 use super::Translation;
 use crate::labels::native;
-use crate::snapshot::{LabelRoute, OtherProxy, Problem, Service, Setting, SettingValue, Severity};
+use crate::snapshot::{LabelRoute, OtherProxy, Problem, ProblemKind, Service, Setting, SettingValue, Severity};
 
 const CLOSED: &str = "closed";
 
 impl OtherProxy {
-    const ALL: [Self; 2] = [Self::Traefik, Self::NginxProxy];
-
     fn label(self) -> &'static str {
         match self {
             Self::Traefik => "traefik.enable",
@@ -58,8 +56,8 @@ impl Problem {
     /// The cause and the fix, if the service is closed until the user says what another proxy protected.
     #[must_use]
     pub fn awaited_consent(&self) -> Option<(&'static str, &'static str)> {
-        let is_meant = |proxy: &OtherProxy| self.label == proxy.label() && self.message == proxy.message();
-        OtherProxy::ALL.into_iter().find(is_meant).map(|proxy| (proxy.cause(), proxy.fix()))
+        let ProblemKind::AwaitsConsent(proxy) = self.kind else { return None };
+        Some((proxy.cause(), proxy.fix()))
     }
 }
 
@@ -109,6 +107,7 @@ impl Consent {
                     label,
                     message: proxy.message(),
                     severity: Severity::Error,
+                    kind: ProblemKind::AwaitsConsent(proxy),
                 });
             }
         }

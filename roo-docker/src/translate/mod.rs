@@ -18,7 +18,7 @@ pub use traefik::transports::Transports;
 
 use crate::labels::description::Description;
 use crate::labels::{conflicts, limits};
-use crate::snapshot::{Problem, Service, Severity};
+use crate::snapshot::{Problem, ProblemKind, Service, Severity};
 
 /// Which other proxies' settings are read besides Roo's own labels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -171,7 +171,13 @@ impl Protocol {
 
 /// `message` continues a sentence that starts with the label.
 fn problem(service: &str, label: &str, severity: Severity, message: &str) -> Problem {
-    Problem { service: service.to_owned(), label: label.to_owned(), message: format!("{label} {message}"), severity }
+    Problem {
+        service: service.to_owned(),
+        label: label.to_owned(),
+        message: format!("{label} {message}"),
+        severity,
+        kind: ProblemKind::Plain,
+    }
 }
 
 /// The items of a comma-separated list.

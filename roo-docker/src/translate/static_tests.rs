@@ -34,7 +34,7 @@ fn routers_without_a_rule_get_the_default_one() {
             (&["traefik.enable=false"], None),
         ] {
             let mut web = service("web", &[&compose, lines].concat());
-            web.environment.insert(DefaultRule::CONTAINER_NAME.to_owned(), "front".to_owned());
+            web.container_name = Some("front".to_owned());
             let (labels, problems) = translated(web, EntryPoints::default().with_default_rule(Some(rule.clone())));
             let found = labels.split_once(".host=").and_then(|(_, hosts)| hosts.split(".example").next());
             assert_eq!((found, problems.as_str()), (expected, ""), "{action} {lines:?}");

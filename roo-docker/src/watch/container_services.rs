@@ -13,8 +13,7 @@ use crate::engine::model::container::{Endpoint, Listed};
 use crate::labels::description::Description;
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, LocalTask, Outage, OutageCause, Ports, Service, Snapshot, State, Task, TaskState};
-use crate::translate::{self, DefaultRule, LabelSources};
-use crate::watch::outage::{Diagnoses, Diagnosis};
+use crate::translate::{self, LabelSources};
 use crate::watch::tasks::{Attachment, address, problem};
 use crate::watch::{log_new_outages, network_mode, replicas, stopped, unix_ms};
 
@@ -120,17 +119,14 @@ pub(super) fn publish(
     host_networks: &HostNetworks,
     ending: &BTreeSet<String>,
     exited: &mut ExitedServices,
-    diagnoses: &watch::Sender<Diagnoses>,
 ) {
     let local_tasks = listed.iter().filter_map(Listed::local_task).collect();
     let images: BTreeMap<String, String> = listed.iter().map(|it| (it.id.clone(), it.image_id.clone())).collect();
-    let (mut services, problems, found) = services(listed, host_networks, ending);
-    diagnoses.send_replace(found);
+    let (mut services, problems) = services(listed, host_networks, ending);
 
     let before = publisher.borrow().clone();
     keep_exited(&mut services, &before.services, exited);
-    crate::snapshot::task_images::set(&mut services, |id| images.get(id));
-    crate::snapshot::task_images::set_next(&mut services, &images);
+    services.iter_mut().for_each(|service| service.set_next_images(&images));
 
     for problem in problems.iter().filter(|it| it.exposed_ports().is_none() && !before.problems.contains(it)) {
         tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
@@ -197,7 +193,7 @@ impl Listed {
     }
 
     /// Why the container takes no requests although it is listed.
-    fn diagnosis(&self, program: &str) -> Option<Diagnosis> {
+    fn outage(&self, program: &str) -> Option<Outage> {
         let name = self.name().unwrap_or(&self.id);
         let logs = || format!("see `{program} logs {name}`");
         let (kind, cause, fix) = match () {
@@ -211,7 +207,7 @@ impl Listed {
             }
             () => return None,
         };
-        Some(Diagnosis::new(kind, format!("its container {cause}"), Some(fix)))
+        Some(Outage::new(kind, format!("its container {cause}"), Some(fix)))
     }
 
     /// It has ended, and is in no network until the engine starts it again.
@@ -240,7 +236,7 @@ fn services(
     listed: Vec<Listed>,
     host_networks: &HostNetworks,
     ending: &BTreeSet<String>,
-) -> (Vec<Service>, Vec<crate::Problem>, Diagnoses) {
+) -> (Vec<Service>, Vec<crate::Problem>) {
     let serves = |container: &Listed| {
         host_networks.address_of(container, None).is_some() && container.is_ready() && !ending.contains(&container.id)
     };
@@ -255,14 +251,13 @@ fn services(
     services.retain(Service::asks);
 
     let led = led_to(&services);
-    let mut diagnoses = Diagnoses::new();
     let program = if host_networks.is_podman { "podman" } else { "docker" };
     for service in &mut services {
         let containers = of_services.get(&service.name).map_or(&[][..], Vec::as_slice);
         if is_stopped(service, &of_services) {
-            let Some(diagnosis) = stopped::diagnosis(containers, program) else { continue };
-            stopped::mark(service, &diagnosis);
-            diagnoses.insert(service.name.clone(), diagnosis);
+            if let Some(outage) = stopped::outage(containers, program) {
+                stopped::mark(service, outage);
+            }
             continue;
         }
 
@@ -273,13 +268,12 @@ fn services(
         let is_needed =
             led.contains(&service.name.to_ascii_lowercase()) || !service.faulty.is_empty() || service.unclear;
         let reader = TaskReader { host_networks, ending, program };
-        let diagnosis = reader.add_tasks(service, containers, is_needed, &mut problems);
-        diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));
+        reader.add_tasks(service, containers, is_needed, &mut problems);
     }
 
     problems.sort();
     problems.dedup();
-    (services, problems, diagnoses)
+    (services, problems)
 }
 
 /// Reads the labels of the containers, which are grouped by service.
@@ -303,13 +297,12 @@ fn read_services(
 /// Describes a service by one of its containers, a running one if possible.
 fn describe(name: &str, containers: &[Listed]) -> Option<Description> {
     let first = containers.iter().min_by_key(|container| container.is_stopped())?;
-    let mut environment = first.environment.clone();
-    environment.extend(first.name().map(|name| (DefaultRule::CONTAINER_NAME.to_owned(), name.to_owned())));
     Some(Description {
         id: name.to_owned(),
         name: name.to_owned(),
         container_labels: first.labels.clone().unwrap_or_default(),
-        environment,
+        environment: first.environment.clone(),
+        container_name: first.name().map(str::to_owned),
         ports: first.ports(),
         ..Description::default()
     })
@@ -329,24 +322,25 @@ struct TaskReader<'a> {
 }
 
 impl TaskReader<'_> {
-    /// Sets the service's tasks and its outage. Returns the diagnosis of the first container that has one.
+    /// Sets the service's tasks and its outage.
     fn add_tasks(
         &self,
         service: &mut Service,
         containers: &[Listed],
         is_needed: bool,
         problems: &mut Vec<crate::Problem>,
-    ) -> Option<Diagnosis> {
+    ) {
         let Self { host_networks, ending, program } = *self;
-        let mut diagnosis = None;
+        let mut first_outage = None;
         let mut unreachable = None;
         for container in containers.iter().filter(|container| !container.is_stopped()) {
-            diagnosis = diagnosis.or_else(|| container.diagnosis(program));
+            first_outage = first_outage.or_else(|| container.outage(program));
             match host_networks.address_of(container, service.network.as_deref()) {
                 _ if container.is_restarting() || !is_needed && network_mode::is_host(container) => {}
                 Some((address, bridge)) if container.is_ready() => {
                     let state = if ending.contains(&container.id) { TaskState::Stopping } else { TaskState::Running };
-                    service.tasks.push(Task { id: container.id.clone(), address, state, bridge });
+                    let image = Some(container.image_id.clone()).filter(|image| !image.is_empty());
+                    service.tasks.push(Task { id: container.id.clone(), address, state, bridge, image });
                 }
                 None if is_needed => {
                     let problem = network_mode::explain(container, problem(service, &container.attachments()));
@@ -357,7 +351,7 @@ impl TaskReader<'_> {
             }
         }
 
-        let outage = unreachable.or_else(|| Some(diagnosis.as_ref()?.outage(&service.name)));
+        let outage = unreachable.or(first_outage);
         service.outage = outage.filter(|_| is_needed && !service.is_running());
 
         let is_changing = |container: &Listed| {
@@ -365,7 +359,6 @@ impl TaskReader<'_> {
             is_up && (container.has_health("starting") || host_networks.signalled.contains(&container.id))
         };
         service.awaited = !service.is_running() && containers.iter().any(is_changing);
-        diagnosis
     }
 }
 

@@ -69,7 +69,7 @@ fn a_container_is_there_although_a_label_is_not_right() {
         [(json!({ "roo.host": "a.example", "roo.auth.basic": "x" }), 1), (json!({ "roo.host": "" }), 0)]
     {
         let container = listed("1", &labels, "Up 9 days", "10.9.0.1");
-        let (services, problems, _) = services(vec![container], &host_networks(), &BTreeSet::new());
+        let (services, problems) = services(vec![container], &host_networks(), &BTreeSet::new());
         let [service] = &services[..] else { panic!("{services:?}") };
         let seen = (service.routes.len(), service.faulty.len(), service.tasks.len(), problems.len());
         assert_eq!(seen, (0, faulty, 1, 1), "{labels}");
@@ -98,7 +98,7 @@ fn containers_of_compose_are_instances_of_one_service() {
     let mut once = compose("a.example");
     once["com.docker.compose.oneoff"] = json!("True");
     let host_networks = host_networks();
-    let (services, problems, _) = services(
+    let (services, problems) = services(
         vec![
             listed("2", &compose("a.example"), "Up 3 seconds (unhealthy)", "10.9.0.2"),
             listed("1", &compose("a.example"), "Up 3 seconds (healthy)", "10.9.0.1"),
@@ -224,16 +224,9 @@ async fn requests_wait_while_a_container_stops_or_starts_but_not_while_it_is_unh
         ("Up (unhealthy)", true, (true, true, 0)),
         ("Up (unhealthy)", false, (false, true, 0)),
     ] {
-        let (mut exited, publisher, diagnoses) =
-            (ExitedServices::default(), watch::Sender::default(), watch::Sender::default());
-        publish(
-            &publisher,
-            vec![of_shop("1", 1, "Up", &[HOST])],
-            &host_networks(),
-            &BTreeSet::new(),
-            &mut exited,
-            &diagnoses,
-        );
+        let mut exited = ExitedServices::default();
+        let publisher = watch::Sender::default();
+        publish(&publisher, vec![of_shop("1", 1, "Up", &[HOST])], &host_networks(), &BTreeSet::new(), &mut exited);
         let host_networks =
             HostNetworks { signalled: is_signalled.then(|| "1".to_owned()).into_iter().collect(), ..host_networks() };
         for _ in 0..2 {
@@ -243,7 +236,6 @@ async fn requests_wait_while_a_container_stops_or_starts_but_not_while_it_is_unh
                 &host_networks,
                 &host_networks.signalled,
                 &mut exited,
-                &diagnoses,
             );
             let service = publisher.borrow().services[0].clone();
             assert_eq!((service.awaited, service.is_down, service.tasks.len()), expected, "{status}");

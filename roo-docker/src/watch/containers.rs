@@ -18,7 +18,6 @@ use crate::watch::container_services::{ExitedServices, HostNetworks, publish};
 use crate::watch::details::Details;
 use crate::watch::environments::Environments;
 use crate::watch::events::{Stopping, stopping};
-use crate::watch::outage::Diagnoses;
 use crate::watch::served::ServedContainers;
 use crate::watch::{keep_alive, network_mode, podman, replicas, retry_delay};
 
@@ -42,38 +41,16 @@ pub type Started = BTreeMap<String, u64>;
 ///
 /// Never fails: an engine that is away is tried again with growing pauses, without a word, since the watch of services
 /// tells of it.
-pub fn follow_containers(config: Config, shutdown: CancellationToken) -> Containers {
-    start(config, None, shutdown).0
-}
-
-/// As [`follow_containers`], and keeps the ids of the containers with routes in `file`. Those that are stopped then have their
-/// routes after a restart of this process too.
-pub fn follow_containers_with_file(config: Config, file: PathBuf, shutdown: CancellationToken) -> Containers {
-    start(config, Some(file), shutdown).0
-}
-
-/// As [`follow_containers_with_file`], with the diagnoses of the outages in its snapshots.
-pub fn follow_containers_with_diagnoses(
-    config: Config,
-    file: PathBuf,
-    shutdown: CancellationToken,
-) -> (Containers, watch::Receiver<Diagnoses>) {
-    start(config, Some(file), shutdown)
-}
-
-fn start(
-    config: Config,
-    file: Option<PathBuf>,
-    shutdown: CancellationToken,
-) -> (Containers, watch::Receiver<Diagnoses>) {
-    let (diagnoses, diagnosed) = watch::channel(Diagnoses::new());
+///
+/// It keeps the ids of the containers with routes in `file`, so that stopped ones keep their routes through a restart of this process.
+pub fn follow_containers(config: Config, file: Option<PathBuf>, shutdown: CancellationToken) -> Containers {
     let (publisher, snapshots) = watch::channel(Arc::<Snapshot>::default());
     let (sender, stopping) = mpsc::channel(NOTICES_MAX);
     let (events, started) = watch::channel(Started::new());
     tokio::spawn(async move {
-        shutdown.run_until_cancelled(run(config, file, publisher, sender, events, diagnoses)).await;
+        shutdown.run_until_cancelled(run(config, file, publisher, sender, events)).await;
     });
-    (Containers { snapshots, stopping, started }, diagnosed)
+    Containers { snapshots, stopping, started }
 }
 
 async fn run(
@@ -82,14 +59,12 @@ async fn run(
     publisher: watch::Sender<Arc<Snapshot>>,
     sender: mpsc::Sender<Stopping>,
     events: watch::Sender<Started>,
-    diagnoses: watch::Sender<Diagnoses>,
 ) {
     let mut failures = 0;
     let mut watch_state = WatchState {
         exited: ExitedServices::default(),
         served: ServedContainers::load(file).await,
         details: Details::default(),
-        diagnoses,
     };
 
     loop {
@@ -120,7 +95,6 @@ struct WatchState {
     exited: ExitedServices,
     served: ServedContainers,
     details: Details,
-    diagnoses: watch::Sender<Diagnoses>,
 }
 
 /// Tells at once what ends, and marks every change.
@@ -177,7 +151,7 @@ async fn follow(
     mut changed: watch::Receiver<Started>,
     failures: &mut u32,
     ending: &StoppingContainers,
-    WatchState { exited, served, details, diagnoses }: &mut WatchState,
+    WatchState { exited, served, details }: &mut WatchState,
 ) -> EngineError {
     let mut pause = config.resync;
     let mut networks = BTreeMap::new();
@@ -222,7 +196,7 @@ async fn follow(
 
         let ids = listed.iter().map(|container| container.id.clone()).collect();
         let groups = replicas::group(listed.clone());
-        publish(publisher, listed, &host_networks, &ending, exited, diagnoses);
+        publish(publisher, listed, &host_networks, &ending, exited);
         let routed = routed_containers(&publisher.borrow(), groups);
         served.update(&ids, routed).await;
 

@@ -9,7 +9,7 @@ use crate::engine::model::task::Listed;
 use crate::engine::updates::{UpdateStatus, VersionedTask};
 use crate::engine::{Engine, EngineError, Which};
 use crate::snapshot::Service;
-use crate::watch::outage::{Diagnoses, task_error};
+use crate::watch::outage::task_error;
 
 /// How often the tasks of an unfinished update are read for their errors.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,7 +24,6 @@ pub struct Deployments {
     /// The newest error of a new task, by the id of a service whose update is unfinished.
     errors: BTreeMap<String, String>,
     pub(super) exited: BTreeSet<String>,
-    pub(super) diagnoses: Diagnoses,
 }
 
 /// The last update of a service, unless it has completed.
@@ -64,12 +63,6 @@ impl Deployments {
     #[must_use]
     pub fn task_error(&self, service: &Service) -> Option<&str> {
         self.errors.get(&service.id).map(String::as_str)
-    }
-
-    /// The diagnoses of the outages in the snapshot.
-    #[must_use]
-    pub fn diagnoses(&self) -> &Diagnoses {
-        &self.diagnoses
     }
 
     /// Whether the last task of the service has exited with status 0, and Swarm does not replace it.

@@ -290,7 +290,7 @@ impl Pilot {
             descriptions.iter().filter(|service| service.updating).map(|service| service.id.clone()).collect();
         let off = descriptions.iter().filter(|service| service.is_off).map(|service| service.id.clone()).collect();
         let (mut services, problems) = translate::read_labels(descriptions, &sources);
-        crate::snapshot::task_images::set_next(&mut services, &next_images);
+        services.iter_mut().for_each(|service| service.set_next_images(&next_images));
         self.seen = Seen { services, problems, updating, statuses, off, images, at: Some(unix_ms()) };
         self.sync_tasks(engine).await
     }
@@ -330,7 +330,6 @@ impl Pilot {
             let (Seen { off, updating, .. }, refresh) = (&self.seen, self.config.tasks_quiet);
             let context = outage::Context { followed: &wanted, off, updating, unreachable: &unreachable, refresh };
             self.tracker.deployments.exited = self.outages.diagnose(engine, &mut services, context).await;
-            self.tracker.deployments.diagnoses.clone_from(&self.outages.diagnoses);
         }
         self.succession.settle(&mut services);
         self.tell(Snapshot {

@@ -11,7 +11,6 @@ use crate::engine::model::task::Listed;
 use crate::engine::{Engine, Which};
 use crate::snapshot::{Outage, OutageCause, Problem, Service};
 
-/// [`Outage::is_final_exit`] recognises this text, so it must stay as it was in 0.5.0.
 const FINAL_EXIT: &str = "its task exited with status 0, and its restart policy starts no other";
 /// After this time without a task, another service may take over the hosts, and a task that is still coming is reported.
 const DOWN_AFTER: Duration = Duration::from_secs(60);
@@ -20,52 +19,6 @@ const UNDECIDED_MAX: Duration = Duration::from_secs(3);
 /// So many failures of one replica within [`CRASH_LOOP_WINDOW`] make it unlikely that the next task serves.
 const CRASH_LOOP_FAILURES: usize = 3;
 const CRASH_LOOP_WINDOW: SignedDuration = SignedDuration::from_secs(120);
-
-/// An [`Outage`] with its cause and its fix as separate values.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Diagnosis {
-    /// The kind of cause.
-    pub kind: OutageCause,
-    /// Why the service has no task, with Docker's own error if there is one.
-    pub cause: String,
-    /// What to do, unless waiting helps.
-    pub fix: Option<String>,
-}
-
-/// By the full name of the service. A service that runs outside Roo's networks has none; its [`Problem`] has the cause.
-pub type Diagnoses = BTreeMap<String, Diagnosis>;
-
-impl Diagnosis {
-    pub(super) fn new(kind: OutageCause, cause: impl Into<String>, fix: Option<String>) -> Self {
-        Self { kind, cause: cause.into(), fix }
-    }
-
-    pub(super) fn outage(&self, service: &str) -> Outage {
-        let message = self.fix.as_ref().map_or_else(|| self.cause.clone(), |fix| format!("{}; {fix}", self.cause));
-        Outage::new(service, self.kind, message)
-    }
-}
-
-impl Outage {
-    /// Whether the last task exited with status 0 and Swarm does not replace it.
-    ///
-    /// It remains for programs that were written for Roo 0.5.0, and reads the message, since an `Outage` has no field for this.
-    /// Roo itself uses [`Deployments::has_exited`](crate::Deployments::has_exited).
-    #[must_use]
-    pub fn is_final_exit(&self) -> bool {
-        self.message.starts_with(FINAL_EXIT)
-    }
-
-    fn new(service: &str, cause: OutageCause, message: impl Into<String>) -> Self {
-        Self { service: service.to_owned(), cause, message: message.into() }
-    }
-
-    /// The outage that a problem with networks amounts to.
-    pub(crate) fn unreachable(problem: &Problem) -> Self {
-        let message = format!("it runs, but Roo cannot reach it: {}", problem.message);
-        Self::new(&problem.service, OutageCause::NoSharedNetwork, message)
-    }
-}
 
 /// Tracks the Swarm services that have no running task.
 #[derive(Default)]
@@ -80,8 +33,6 @@ pub(crate) struct Outages {
     history: Vec<Listed>,
     queried: BTreeSet<String>,
     next_query: Option<Instant>,
-    /// Of the outages that were set last.
-    pub(super) diagnoses: Diagnoses,
 }
 
 /// What the watcher already knows about the services.
@@ -119,7 +70,6 @@ impl Outages {
 
         let mut exited = BTreeSet::new();
         let undecided_since = std::mem::take(&mut self.undecided_since);
-        self.diagnoses.clear();
         for service in services.iter_mut().filter(|service| idle.contains(&service.id)) {
             let since = *self.since.entry(service.id.clone()).or_insert_with(Instant::now);
             let is_off = context.off.contains(&service.id);
@@ -127,9 +77,9 @@ impl Outages {
             service.is_down = is_off || since.elapsed() >= DOWN_AFTER;
 
             let unreachable = context.unreachable.iter().find(|problem| problem.service == service.name);
-            let diagnosis = match unreachable {
+            service.outage = match unreachable {
                 _ if is_off => Some(no_replicas(&service.name)),
-                Some(_) => None,
+                Some(problem) => Some(Outage::unreachable(problem)),
                 None => {
                     let tasks: Vec<&Listed> = self.history.iter().filter(|task| task.service == service.id).collect();
                     let is_updating = context.updating.contains(&service.id);
@@ -143,10 +93,6 @@ impl Outages {
                     failure(&service.name, &tasks).or_else(|| waiting(service, &tasks))
                 }
             };
-
-            service.outage =
-                diagnosis.as_ref().map(|it| it.outage(&service.name)).or(unreachable.map(Outage::unreachable));
-            self.diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));
         }
         exited
     }
@@ -206,13 +152,13 @@ pub(super) fn task_error(text: &str) -> String {
     text.trim().chars().take(ERROR_CHARS_MAX).collect()
 }
 
-fn no_replicas(service: &str) -> Diagnosis {
+fn no_replicas(service: &str) -> Outage {
     let fix = format!("start it with `docker service scale {}=1`", ShellWord(service));
-    Diagnosis::new(OutageCause::NoReplicas, "it is scaled to 0 replicas", Some(fix))
+    Outage::new(OutageCause::NoReplicas, "it is scaled to 0 replicas", Some(fix))
 }
 
 /// The error of a pending task, or else that of the task that ended last, unless another has run since.
-fn failure(service: &str, tasks: &[&Listed]) -> Option<Diagnosis> {
+fn failure(service: &str, tasks: &[&Listed]) -> Option<Outage> {
     let is_blocked = |task: &&&Listed| task.is_wanted() && !task.has_ended() && !task.status.err.is_empty();
     let status = &tasks.iter().find(is_blocked).copied().or_else(|| last_run(tasks))?.status;
     let error = task_error(&status.err);
@@ -220,7 +166,7 @@ fn failure(service: &str, tasks: &[&Listed]) -> Option<Diagnosis> {
     let (cause, what, fix) = if error.is_empty() {
         return (status.state == "complete").then(|| {
             let what = if has_exited(tasks) { FINAL_EXIT } else { "its task exited with status 0" };
-            Diagnosis::new(
+            Outage::new(
                 OutageCause::TaskFailed,
                 what,
                 Some(format!("see `docker service logs {}`", ShellWord(service))),
@@ -242,25 +188,25 @@ fn failure(service: &str, tasks: &[&Listed]) -> Option<Diagnosis> {
             format!("see `docker service ps --no-trunc {}`", ShellWord(service)),
         )
     };
-    Some(Diagnosis::new(cause, format!("{what} (Swarm reports: {error})"), Some(fix)))
+    Some(Outage::new(cause, format!("{what} (Swarm reports: {error})"), Some(fix)))
 }
 
 /// Why there is no task although none has failed. `None` while the last one is being replaced, unless that takes long.
-fn waiting(service: &Service, tasks: &[&Listed]) -> Option<Diagnosis> {
+fn waiting(service: &Service, tasks: &[&Listed]) -> Option<Outage> {
     if service.awaited && !service.is_down {
         return None;
     }
     let next = tasks.iter().find(|task| task.is_wanted() && !task.has_ended());
     Some(match next.map(|task| task.status.state.as_str()) {
         Some("starting") => {
-            Diagnosis::new(OutageCause::Starting, "its task is starting and has not passed a health check yet", None)
+            Outage::new(OutageCause::Starting, "its task is starting and has not passed a health check yet", None)
         }
         Some(state) => {
-            Diagnosis::new(OutageCause::Starting, format!("its task is not running yet (state: {state})"), None)
+            Outage::new(OutageCause::Starting, format!("its task is not running yet (state: {state})"), None)
         }
         None => {
             let fix = "check its placement constraints and restart policy".to_owned();
-            Diagnosis::new(OutageCause::NotScheduled, "Swarm has no task for it", Some(fix))
+            Outage::new(OutageCause::NotScheduled, "Swarm has no task for it", Some(fix))
         }
     })
 }
@@ -296,7 +242,7 @@ mod tests {
         let tasks = listed(tasks);
         let tasks: Vec<&Listed> = tasks.iter().collect();
         let service = Service { name: "web".to_owned(), awaited, ..Service::default() };
-        failure("web", &tasks).or_else(|| waiting(&service, &tasks)).map(|it| it.outage("web"))
+        failure("web", &tasks).or_else(|| waiting(&service, &tasks))
     }
 
     #[test]
@@ -349,7 +295,7 @@ mod tests {
         ] {
             let outage = outage(&[old, task, next], false).expect("an outage");
             assert_eq!(outage.cause, cause, "{task:?}");
-            assert!(outage.message.contains(task.2), "{}", outage.message);
+            assert!(outage.reason.contains(task.2), "{}", outage.reason);
         }
     }
 

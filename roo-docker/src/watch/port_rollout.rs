@@ -75,6 +75,7 @@ mod tests {
             address: [10, 0, 1, 9].into(),
             state: TaskState::Running,
             bridge: None,
+            image: None,
         };
         service.tasks = tasks.iter().map(task).collect();
         service

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::engine::model::ContainerEvent;
 use crate::engine::model::container::Listed;
 use crate::labels;
-use crate::snapshot::{Problem, Severity};
+use crate::snapshot::{Problem, ProblemKind, Severity};
 use crate::translate::LabelSources;
 use crate::watch::container_services::SWARM_TASK;
 use crate::watch::events::Stopping;
@@ -90,6 +90,7 @@ pub(super) fn retain_current(
             current.name().unwrap_or(&current.id)
         ),
         severity: Severity::Warning,
+        kind: ProblemKind::Plain,
     })
 }
 

@@ -2,8 +2,7 @@
 
 use crate::engine::model::container::Listed;
 use crate::labels::scale::RANGE;
-use crate::snapshot::{OutageCause, Scale, ScaledContainer, Service};
-use crate::watch::outage::Diagnosis;
+use crate::snapshot::{Outage, OutageCause, Scale, ScaledContainer, Service};
 
 impl Listed {
     /// `configured`, `initialized`, `stopping` and `stopped` are Podman's.
@@ -23,7 +22,7 @@ pub(super) fn are_all_stopped(containers: &[Listed]) -> bool {
 }
 
 /// Why a service whose `containers` are all stopped is down. `program` is `docker` or `podman`.
-pub(super) fn diagnosis(containers: &[Listed], program: &str) -> Option<Diagnosis> {
+pub(super) fn outage(containers: &[Listed], program: &str) -> Option<Outage> {
     let last = containers.iter().max_by_key(|container| container.exit.as_ref().map(|exit| &exit.finished_at))?;
     let name = last.name().unwrap_or(&last.id);
     let (cause, first_step) = match last.exit_code() {
@@ -34,12 +33,12 @@ pub(super) fn diagnosis(containers: &[Listed], program: &str) -> Option<Diagnosi
         None => ("is stopped".to_owned(), format!("read `{program} logs {name}`")),
     };
     let fix = format!("{first_step} and run `{program} start {name}`, or remove the site with `{program} rm {name}`");
-    Some(Diagnosis::new(OutageCause::Exited, format!("its container {name} {cause}"), Some(fix)))
+    Some(Outage::new(OutageCause::Exited, format!("its container {name} {cause}"), Some(fix)))
 }
 
 /// Marks a service whose containers are all stopped.
-pub(super) fn mark(service: &mut Service, diagnosis: &Diagnosis) {
-    service.outage = Some(diagnosis.outage(&service.name));
+pub(super) fn mark(service: &mut Service, outage: Outage) {
+    service.outage = Some(outage);
     // Another program may listen at the address in `roo.to` by now.
     for target in service.routes.iter_mut().flat_map(|route| &mut route.to) {
         target.point_at_tasks(&service.name);

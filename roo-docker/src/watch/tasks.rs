@@ -103,12 +103,13 @@ impl Tasks {
     /// and can't be.
     pub(crate) fn place(&self, services: &mut [Service], nets: &[IpNet], led: &BTreeSet<String>) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for service in &mut *services {
+        for service in services {
             let own: Vec<(&String, &Known)> =
                 self.known.iter().filter(|(_, known)| known.service == service.id).collect();
             let reached = |known: &Known| address(&known.attachments, service.network.as_deref(), nets);
             let tasks = own.iter().filter_map(|(id, known)| {
-                Some(Task { id: (*id).clone(), address: reached(known)?, state: known.state, bridge: None })
+                let image = Some(known.image.clone()).filter(|image| !image.is_empty());
+                Some(Task { id: (*id).clone(), address: reached(known)?, state: known.state, bridge: None, image })
             });
             let tasks: Vec<Task> = tasks.collect();
             let lost = own.iter().find(|(_, known)| reached(known).is_none());
@@ -117,7 +118,6 @@ impl Tasks {
             }
             service.tasks = tasks;
         }
-        crate::snapshot::task_images::set(services, |id| self.known.get(id).map(|known| &known.image));
         problems
     }
 }

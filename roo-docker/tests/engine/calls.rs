@@ -28,7 +28,7 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
     let mut watched = Watched::with(&engine, |config| config.ping = Duration::from_millis(20));
     watched.until("the task", |snapshot| snapshot.services.iter().any(|service| service.tasks.len() == 1)).await;
     let shutdown = CancellationToken::new();
-    let mut stopping = roo_docker::follow_containers(config(&engine), shutdown.clone()).stopping;
+    let mut stopping = roo_docker::follow_containers(config(&engine), None, shutdown.clone()).stopping;
     eventually("both event streams open", || engine.send("") > 1).await;
     engine.send(&container_event("kill", "c", "t1", Some("3")));
     let told = tokio::time::timeout(PATIENCE, stopping.recv()).await.unwrap();

@@ -22,10 +22,10 @@ async fn a_scaled_container_has_its_next_image_while_it_is_stopped() {
     stopped["Labels"]["roo.scale"] = json!("0..1");
     (stopped["State"], stopped["ImageID"]) = (json!("created"), json!("sha256:aa"));
     engine.state().containers = vec![stopped];
-    let mut followed = roo_docker::follow_containers(config(&engine), CancellationToken::new());
+    let mut followed = roo_docker::follow_containers(config(&engine), None, CancellationToken::new());
     let listed = followed.snapshots.wait_for(|snapshot| !snapshot.services.is_empty());
     let snapshot = timeout(PATIENCE, listed).await.unwrap().unwrap().clone();
-    assert_eq!(Vec::from_iter(snapshot.services[0].next_images()), ["sha256:aa"]);
+    assert_eq!(Vec::from_iter(&snapshot.services[0].next_images), ["sha256:aa"]);
 }
 
 #[tokio::test]
@@ -34,7 +34,7 @@ async fn containers_come_and_go_with_the_events_of_any_engine() {
     engine.answer("/services", Answer::error(503, "This node is not a swarm manager."));
     engine.state().containers = vec![container("c1", "web", "a.example", "10.0.1.1")];
     let shutdown = CancellationToken::new();
-    let mut followed = roo_docker::follow_containers(config(&engine), shutdown.clone());
+    let mut followed = roo_docker::follow_containers(config(&engine), None, shutdown.clone());
     let mut until = async |what: &str, like: &dyn Fn(&Snapshot) -> bool| {
         let found = timeout(PATIENCE, followed.snapshots.wait_for(|snapshot| like(snapshot))).await;
         found.unwrap_or_else(|_| panic!("never: {what}")).unwrap().clone()
@@ -88,7 +88,7 @@ async fn containers_come_and_go_with_the_events_of_any_engine() {
 async fn first_snapshot(engine: &FakeEngine) -> Snapshot {
     let shutdown = CancellationToken::new();
     let _stop = shutdown.clone().drop_guard();
-    let mut followed = roo_docker::follow_containers(config(engine), shutdown);
+    let mut followed = roo_docker::follow_containers(config(engine), None, shutdown);
     let first = followed.snapshots.wait_for(|snapshot| snapshot.state == State::Watching);
     Snapshot::clone(&timeout(PATIENCE, first).await.unwrap().unwrap())
 }
@@ -144,7 +144,7 @@ async fn podman_is_not_unreachable_when_it_closes_the_swarm_event_stream() {
 async fn the_event_filter_has_the_names_of_docker_and_podman() {
     let engine = FakeEngine::started(&json!([]));
     let shutdown = CancellationToken::new();
-    let _followed = roo_docker::follow_containers(config(&engine), shutdown.clone());
+    let _followed = roo_docker::follow_containers(config(&engine), None, shutdown.clone());
     for action in ["die", "died", "destroy", "remove"] {
         let has_action = |request: &String| request.contains("/events") && request.contains(&format!("%22{action}%22"));
         eventually(action, || engine.state().requests.iter().any(has_action)).await;

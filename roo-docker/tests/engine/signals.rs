@@ -16,7 +16,7 @@ struct Followed {
 impl Followed {
     fn new(engine: &FakeEngine) -> Self {
         let shutdown = CancellationToken::new();
-        Self { stopping: roo_docker::follow_containers(config(engine), shutdown.clone()).stopping, shutdown }
+        Self { stopping: roo_docker::follow_containers(config(engine), None, shutdown.clone()).stopping, shutdown }
     }
 
     async fn next(&mut self) -> String {

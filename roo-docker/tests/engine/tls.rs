@@ -105,7 +105,7 @@ async fn an_engine_is_followed_by_tls_with_a_certificate() {
 
     let shutdown = CancellationToken::new();
     let config = Config { host: Some(host), tls: Some(pki.client()), ..config(&engine) };
-    let mut stopping = roo_docker::follow_containers(config, shutdown.clone()).stopping;
+    let mut stopping = roo_docker::follow_containers(config, None, shutdown.clone()).stopping;
     eventually("both event streams open", || engine.send("") > 1).await;
     engine.send(&container_event("die", "c", "t1", None));
     let told = tokio::time::timeout(PATIENCE, stopping.recv()).await.unwrap();

@@ -97,7 +97,7 @@ async fn a_scaled_service_has_its_next_image_without_a_task() {
     watched.until_hosts(&["a.example"]).await;
     engine.answer("/services", Answer::json(&shop("shop:1@sha256:aa", 3)));
     timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
-    watched.until("the digest", |snapshot| snapshot.services[0].next_images().eq(["sha256:aa"])).await;
+    watched.until("the digest", |snapshot| snapshot.services[0].next_images.iter().eq(["sha256:aa"])).await;
 
     // Without a digest, each change that replaces the tasks may start another image.
     let mut with_variable = shop("shop:2", 0);
@@ -107,8 +107,10 @@ async fn a_scaled_service_has_its_next_image_without_a_task() {
         engine.answer("/services", Answer::json(&services));
         timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
         let is_new = |next: &str| !versions.iter().any(|version| version == next);
-        let snapshot = watched.until("a new version", |snapshot| snapshot.services[0].next_images().any(is_new)).await;
-        versions.extend(snapshot.services[0].next_images().map(str::to_owned));
+        let snapshot = watched
+            .until("a new version", |snapshot| snapshot.services[0].next_images.iter().map(String::as_str).any(is_new))
+            .await;
+        versions.extend(snapshot.services[0].next_images.clone());
     }
 }
 
@@ -128,8 +130,7 @@ async fn without_a_digest_a_task_has_the_version_of_its_template() {
     let mut watched = Watched::new(&engine);
     let snapshot = watched.until("two tasks", |snapshot| snapshot.services.iter().any(|it| it.tasks.len() == 2)).await;
     let service = &snapshot.services[0];
-    let is_next: Vec<_> =
-        service.tasks.iter().map(|task| service.image_of(task) == service.next_images().next()).collect();
+    let is_next: Vec<_> = service.tasks.iter().map(|task| task.image.as_ref() == service.next_images.first()).collect();
     assert_eq!(is_next, [true, false]);
 }
 

@@ -9,8 +9,8 @@ use super::Control;
 use crate::net::spool::Disk;
 
 impl Control {
-    /// Limits what transfers that wait for a slow peer hold together, socket buffers included. Near the limit, transfers
-    /// that have stopped are closed, and new large transfers wait. Until the first call there is no limit.
+    /// For tests: replaces [`Config::memory_budget`](crate::Config::memory_budget) while transfers are under way.
+    #[doc(hidden)]
     pub fn set_memory_budget(&self, bytes: usize) {
         self.0.budget.set_limit(bytes);
     }
@@ -37,12 +37,12 @@ impl Control {
         self.0.spools.shortages.load(Relaxed)
     }
 
-    /// How many transfers were refused or closed so far, because the [memory budget](Control::set_memory_budget) was full.
+    /// How many transfers were refused or closed so far, because the [memory budget](crate::Config::memory_budget) was full.
     pub fn memory_shortages(&self) -> u64 {
         self.0.budget.lost_transfers()
     }
 
-    /// The part of the [memory budget](Control::set_memory_budget) that is in use.
+    /// The part of the [memory budget](crate::Config::memory_budget) that is in use.
     pub fn stalled_bytes(&self) -> usize {
         self.0.budget.used()
     }

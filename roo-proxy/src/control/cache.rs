@@ -1,4 +1,4 @@
-//! The limit, the purges and the usage of the response cache.
+//! The purges and the usage of the response cache.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,11 +14,6 @@ use crate::services::versions::version;
 use crate::worker::cache::CachePurge;
 
 impl Control {
-    /// Limits the memory of the response cache, which is 256 MiB otherwise. Call it before the first request.
-    pub fn set_cache_bytes(&self, bytes: u64) {
-        self.0.cache.set_limit(bytes);
-    }
-
     /// The memory that the response cache uses.
     pub fn cached_bytes(&self) -> u64 {
         self.0.cache.used_bytes()

@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use roo_route::{Balance, DestinationHost, Ejection, HostName, HostPattern, Origin, Scheme};
+use roo_route::{Balance, DestinationHost, Ejection, HostName, HostPattern, Origin};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::Control;
-use super::explain_request::ExplainRequest;
 use crate::forward::pick::await_first_lookup;
 use crate::router::Entry;
 use crate::services::ServiceTable;
@@ -121,13 +120,6 @@ impl Control {
     /// The name of the certificate that clients of the host `*` get.
     pub fn catch_all_certificate(&self) -> HostName {
         self.0.tls.default_name.clone()
-    }
-
-    /// What would become of `GET /` for this host and port on the listener of this scheme. Takes no turn and touches no
-    /// upstream; names that were never asked for are looked up, which may take as long as a connection may. Dropping the
-    /// future loses nothing.
-    pub async fn explain(&self, scheme: Scheme, host: &HostName, port: Option<u16>) -> Explanation {
-        self.explain_request(&ExplainRequest::new(scheme, host.clone(), port)).await.explanation
     }
 }
 

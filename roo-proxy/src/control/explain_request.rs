@@ -51,6 +51,10 @@ pub struct RequestExplanation {
     pub rules: Vec<RuleView>,
     /// The policies of the matched rule, in the order in which they run.
     pub policies: Vec<PolicyEffect>,
+    /// The first policy that answers in place of the upstream. An earlier policy may still refuse the request for its
+    /// credentials or for a limit.
+    #[serde(skip)]
+    pub reply: Option<PolicyReply>,
     /// The error that routing itself answers with. The refusals of policies are in `policies`.
     pub refusal: Option<RefusalView>,
     /// The path and query after stripping and rewrites, without the destination's path; `None` if nothing is forwarded.
@@ -79,15 +83,11 @@ pub struct RefusalView {
     pub reason: String,
 }
 
-/// The rule that takes a request, and the policy that answers it.
-type Matched = (Arc<Entry>, Option<PolicyReply>);
-
 /// The way of a request through routing, the policies and the search for a file.
 pub(super) struct Trace {
     pub(super) explained: RequestExplanation,
     /// The version of the rule that takes it.
     pub(super) entry: Option<Arc<Entry>>,
-    reply: Option<PolicyReply>,
     pub(super) lookup: Option<Lookup>,
     pub(super) fallback: Fallback,
 }
@@ -106,7 +106,7 @@ impl Trace {
         match lookup {
             None | Some(Lookup::File { .. } | Lookup::Script(_)) => {}
             Some(Lookup::Reply(status)) => {
-                self.reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() });
+                self.explained.reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() });
                 self.explained.upstream_path = None;
             }
             Some(Lookup::Guarded { .. }) => {
@@ -121,16 +121,11 @@ impl Trace {
 }
 
 impl Control {
-    /// As [`Control::explain`], for a whole request. It checks no credentials and counts against no limit.
-    pub async fn explain_request(&self, asked: &ExplainRequest) -> RequestExplanation {
-        self.explain_with_reply(asked).await.0
-    }
-
-    /// As [`Control::explain_request`], and the first policy that answers in place of the upstream. An earlier policy may
-    /// still refuse the request for its credentials or for a limit.
-    pub async fn explain_with_reply(&self, asked: &ExplainRequest) -> (RequestExplanation, Option<PolicyReply>) {
+    /// What would become of a request. It takes no turn, touches no upstream, checks no credentials and counts against no limit.
+    /// Names that were never asked for are looked up, which may take as long as a connection may. Dropping the future loses nothing.
+    pub async fn explain(&self, asked: &ExplainRequest) -> RequestExplanation {
         let table = Arc::clone(&self.0.routes.load());
-        let Trace { mut explained, entry, reply, .. } = self.trace(&table, asked).await;
+        let Trace { mut explained, entry, .. } = self.trace(&table, asked).await;
 
         if let Some(rules) = self.rules_for(&table, asked).filter(|_| !explained.rules.is_empty()) {
             let warnings = table.warnings(&rules.origin().host);
@@ -140,7 +135,7 @@ impl Control {
             explained.explanation = Explanation::Forward(Box::new(forwarding(&self.0, &entry).await));
         }
 
-        (explained, reply)
+        explained
     }
 
     /// Follows a request through `table` and to its file. If a version of its rule may not serve that file, the next one is tried.
@@ -159,11 +154,10 @@ impl Control {
 
     /// `refused` is a version of the request's rule that may not serve the file that it has found.
     async fn trace_version(&self, table: &RouteTable, asked: &ExplainRequest, refused: Option<&Entry>) -> Trace {
-        let (explained, matched) = self.explain_routing(table, asked, refused);
-        let (entry, reply) = matched.unzip();
-        let mut trace = Trace { explained, entry, reply: reply.flatten(), lookup: None, fallback: Fallback::None };
+        let (explained, entry) = self.explain_routing(table, asked, refused);
+        let mut trace = Trace { explained, entry, lookup: None, fallback: Fallback::None };
 
-        if trace.reply.is_none()
+        if trace.explained.reply.is_none()
             && let Some(entry) = &trace.entry
             && let Some(target) = &trace.explained.upstream_path
             && let Some((effect, lookup)) =
@@ -186,7 +180,7 @@ impl Control {
         table: &RouteTable,
         asked: &ExplainRequest,
         refused: Option<&Entry>,
-    ) -> (RequestExplanation, Option<Matched>) {
+    ) -> (RequestExplanation, Option<Arc<Entry>>) {
         let has_https = table.serves(&asked.host, Scheme::Https) || table.catches(Some(&asked.host), Scheme::Https);
         let is_redirected = asked.scheme == Scheme::Http && has_https;
         let explanation = if is_redirected {
@@ -247,7 +241,8 @@ impl Control {
         let forwarded = routed.and(forwarded);
         explained.refusal = forwarded.as_ref().err().map(|failure| (*failure).into());
         explained.upstream_path = forwarded.unwrap_or_default();
-        (explained, Some((entry.clone(), reply.filter(|_| routed.is_ok()))))
+        explained.reply = reply.filter(|_| routed.is_ok());
+        (explained, Some(entry.clone()))
     }
 }
 
@@ -278,6 +273,7 @@ impl RequestExplanation {
             matched: None,
             rules: Vec::new(),
             policies: Vec::new(),
+            reply: None,
             refusal: None,
             upstream_path: None,
             warnings: Vec::new(),

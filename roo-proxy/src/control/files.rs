@@ -35,7 +35,7 @@ impl Control {
         if all.is_empty() {
             return Vec::new();
         }
-        let roots = self.0.file_roots.load_full();
+        let roots = self.0.config.file_roots.clone();
         let check = move |(key, path): (K, PathBuf)| {
             // Unlike opening the directory, a lookup in it needs the permission to search it.
             let search = |directory| Ok(open(directory, Path::new("."), OFlags::PATH, BENEATH)?);
@@ -51,14 +51,9 @@ impl Control {
         self.0.sites.store(Arc::new(sites));
     }
 
-    /// Sets the directories below which `file:` destinations may be. Until the first call there is none.
-    pub fn set_file_roots(&self, roots: Vec<PathBuf>) {
-        self.0.file_roots.store(Arc::new(roots));
-    }
-
-    /// The directories of [`Control::set_file_roots`].
-    pub fn file_roots(&self) -> Vec<PathBuf> {
-        self.0.file_roots.load().to_vec()
+    /// The directories of [`Config::file_roots`](crate::Config::file_roots).
+    pub fn file_roots(&self) -> Arc<[PathBuf]> {
+        self.0.config.file_roots.clone()
     }
 
     /// Has `file:` destinations treat a file as missing if `is_private` holds for it. The function gets the path without
@@ -71,7 +66,7 @@ impl Control {
     pub fn has_files(&self, source: &FileSource) -> bool {
         match &source.location {
             Location::Site(name) => self.0.sites.load().get(name).is_some(),
-            Location::Directory(path) => self.0.file_roots.load().iter().any(|root| path.starts_with(root)),
+            Location::Directory(path) => self.0.config.file_roots.iter().any(|root| path.starts_with(root)),
         }
     }
 }

@@ -39,13 +39,6 @@ pub struct UpstreamView {
     pub ejections: Option<u32>,
     /// Seconds until it is tried again.
     pub out_seconds: Option<u64>,
-}
-
-/// An instance, with the retries and waits on this node.
-#[derive(Clone, Debug)]
-pub struct UpstreamDetails {
-    /// The instance.
-    pub view: UpstreamView,
     /// Attempts on it that failed and were retried, since its route was last changed.
     pub retried: u64,
     /// Requests of its route that are queued, or wait for a restart or a replacement task.
@@ -64,11 +57,6 @@ impl Control {
 
     /// The instances that routes lead to, as far as they were asked, at most `limit`. As [`Control::connections`].
     pub async fn upstreams(&self, limit: usize) -> Vec<UpstreamView> {
-        self.upstream_details(limit).await.into_iter().map(|details| details.view).collect()
-    }
-
-    /// As [`Control::upstreams`], with retries and waiting requests.
-    pub async fn upstream_details(&self, limit: usize) -> Vec<UpstreamDetails> {
         let mut kept: HashMap<Address, usize> = HashMap::new();
         for (address, idle) in ask(&self.0, |reply| WorkerQuery::Idle { reply }).await.into_iter().flatten() {
             *kept.entry(address).or_default() += idle;
@@ -78,17 +66,11 @@ impl Control {
         for entry in self.0.routes.load().entries_and_standbys().chain(&dispatched) {
             for member in entry.upstreams.group().iter().flat_map(|group| &group.members) {
                 if views.len() < limit {
-                    views.push(UpstreamDetails {
-                        view: upstream(entry, member, &kept, now),
-                        retried: member.instance.retried.load(Relaxed),
-                        waiting: entry.upstreams.waiting(),
-                    });
+                    views.push(upstream(entry, member, &kept, now));
                 }
             }
         }
-        views.sort_by(|UpstreamDetails { view: a, .. }, UpstreamDetails { view: b, .. }| {
-            (&a.route, &a.upstream, &a.address).cmp(&(&b.route, &b.upstream, &b.address))
-        });
+        views.sort_by(|a, b| (&a.route, &a.upstream, &a.address).cmp(&(&b.route, &b.upstream, &b.address)));
         views
     }
 
@@ -132,6 +114,8 @@ pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, u
             .or_else(|| instance.health.as_ref()?.problem()),
         ejections: out.map(|out| out.ejections),
         out_seconds: out.map(|out| out.left.as_secs()),
+        retried: instance.retried.load(Relaxed),
+        waiting: entry.upstreams.waiting(),
     }
 }
 

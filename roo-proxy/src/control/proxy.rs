@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use super::Control;
 use crate::config::Config;
 use crate::net::listener::{Bound, Listeners, ListeningSocket};
-use crate::net::machine::Machine;
 use crate::server::ports::Opener;
 use crate::server::stream;
 use crate::server::thread::{self, StartError};
@@ -45,22 +44,13 @@ impl Proxy {
     ///
     /// If the system refuses a thread or its event loop.
     pub fn start(listeners: Listeners, config: Config) -> Result<(Proxy, Events), StartError> {
-        Proxy::start_on(Machine::default(), listeners, config)
-    }
-
-    /// As [`Proxy::start`], with compressors, caches, pools and threads that fit `machine`.
-    ///
-    /// # Errors
-    ///
-    /// If the system refuses a thread or its event loop.
-    pub fn start_on(machine: Machine, listeners: Listeners, config: Config) -> Result<(Proxy, Events), StartError> {
         metrics::describe();
         let (sender, events) = event::channel();
         let access = config.access_log.clone().map(Writer::start).transpose();
         let access = access.map_err(|source| StartError::Thread { source })?;
         let (inquiring, inquired): (Vec<_>, Vec<_>) =
             (0..listeners.workers()).map(|_| mpsc::channel(INQUIRIES_MAX)).unzip();
-        let shared = Arc::new(Shared::new(config, machine, &listeners, sender, access, inquiring));
+        let shared = Arc::new(Shared::new(config, &listeners, sender, access, inquiring));
         let tls = Configs::new(&shared.tls, &TlsPolicy::default(), Arc::default())
             .map_err(|source| StartError::Tls { source })?;
         let tls = Arc::new(tls);
@@ -70,8 +60,8 @@ impl Proxy {
         let http3_sockets = http3_sockets.map_err(|source| StartError::Socket { source })?;
         let mut proxy =
             Proxy { shared: shared.clone(), stop: Stop::default(), sockets, http3_sockets, workers: Vec::new() };
-        let names =
-            thread::start_names(shared.config.resolver, machine.control_blocking_threads(), proxy.stop.cut.clone())?;
+        let blocking_threads = shared.config.machine.control_blocking_threads();
+        let names = thread::start_names(shared.config.resolver, blocking_threads, proxy.stop.cut.clone())?;
         let _ = shared.names.set(names.clone());
         let (opener, doors) = Opener::new(shared.clone(), listeners, &proxy.stop);
         names.spawn(proxy.stop.essential(stream::ports::run(shared.clone(), proxy.stop.clone())));

@@ -56,20 +56,13 @@ impl Control {
     /// Whether a rule has an instance that accepts a connection and passes its health check now. It wakes no service, and
     /// connects to no instance of a TCP or UDP route, except for its health check or after a failed TCP connection.
     ///
-    /// # Errors
-    ///
-    /// Why it has none.
-    pub async fn verify_route(&self, rule: &RuleKey) -> Result<(), String> {
-        self.check_route(rule, true).await.map(drop)
-    }
-
-    /// As [`Control::verify_route`], and returns what it has checked. If it `confirms`, the connection to an instance that may
-    /// be a published port must stay open for 1.5 s, and otherwise for 100 ms.
+    /// Returns what it has checked. If it `confirms`, the connection to an instance that may be a published port must stay
+    /// open for 1.5 s, and otherwise for 100 ms.
     ///
     /// # Errors
     ///
     /// Why the rule has no such instance.
-    pub async fn check_route(&self, rule: &RuleKey, confirms: bool) -> Result<Verified, String> {
+    pub async fn verify_route(&self, rule: &RuleKey, confirms: bool) -> Result<Verified, String> {
         let entry = self.0.routes.load().entry(rule).cloned().ok_or("the route is not loaded")?;
         let (reply, result) = oneshot::channel();
         self.0.probes.send(ProbeRequest::Verify(entry, confirms, reply));

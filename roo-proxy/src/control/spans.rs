@@ -1,7 +1,6 @@
 //! Switches the recording of spans on.
 
 use super::Control;
-use crate::telemetry::address_mask::AddressMask;
 use crate::telemetry::spans::{Queue, Sampler, Spans};
 
 impl Control {
@@ -11,11 +10,5 @@ impl Control {
     pub fn export_spans(&self, capacity: usize, sampler: Sampler) -> Option<Spans> {
         let (queue, spans) = Queue::new(capacity, sampler);
         self.0.spans.set(queue).ok().map(|()| spans)
-    }
-
-    /// Shortens the addresses of clients, and of the proxies that they come through, in spans and in the access log. Only the
-    /// first call counts.
-    pub fn mask_addresses(&self, mask: AddressMask) {
-        self.0.address_mask.get_or_init(|| mask);
     }
 }

@@ -44,7 +44,7 @@ impl Script {
         if !entry.route.settings().fastcgi.root.is_some() {
             // Any token may write `files.root`, so it must not lead to other scripts than a client's request does.
             let path = entry.route.files_root()?.directory()?.join(&file);
-            worker.shared.file_roots.load().iter().find(|root| path.starts_with(root))?;
+            worker.shared.config.file_roots.iter().find(|root| path.starts_with(root))?;
             tokio::task::spawn_blocking(move || path.is_file()).await.ok().filter(|exists| *exists)?;
         }
         let mut root = None;

@@ -9,8 +9,8 @@ use tokio::io::AsyncRead;
 use tokio_util::io::poll_read_buf;
 
 use super::budget::Memory;
-use super::machine::WorkerLimits;
 use super::stream::Wire;
+use crate::config::machine::WorkerLimits;
 
 /// Empty buffers for whoever reads next. Never leaves its worker's thread.
 pub(crate) struct Buffers {

@@ -17,7 +17,6 @@ pub(crate) mod handshake_share;
 pub(crate) mod idle_timeouts;
 pub(crate) mod keepalive;
 pub(crate) mod listener;
-pub(crate) mod machine;
 mod pipe;
 #[cfg(test)]
 mod pipe_test;

@@ -83,7 +83,7 @@ async fn urgent_data_neither_stops_nor_truncates_a_transfer() {
 
 #[tokio::test]
 async fn a_pipe_is_held_and_charged_only_while_the_receiver_blocks() {
-    let budget = Arc::new(Budget::unlimited(1));
+    let budget = Arc::new(Budget::new(usize::MAX, 1));
     budget.install();
     let ((mut sender, mut from), (mut to, mut receiver)) = (connection().await, connection().await);
     let (mut direction, sent, mut received) = (Direction::default(), pattern(LARGE_BYTES), pattern(LARGE_BYTES));

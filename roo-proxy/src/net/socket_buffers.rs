@@ -230,7 +230,7 @@ mod tests {
 
     /// Memory is short until the charge is dropped.
     fn make_memory_short() -> Charge {
-        let budget = Arc::new(Budget::unlimited(1));
+        let budget = Arc::new(Budget::new(usize::MAX, 1));
         budget.set_limit(4 << 20);
         budget.install();
         Charge::new(3 << 20)

@@ -1,7 +1,6 @@
 //! Metrics, events, spans and the access log.
 
 pub(crate) mod access_log;
-pub(crate) mod address_mask;
 pub(crate) mod event;
 pub(crate) mod http3;
 pub(crate) mod live;

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::address::Address;
 use super::backlog::CloseRequest;
 use super::connection::{Connection, UpstreamStream};
+use crate::config::machine::WorkerLimits;
 use crate::map::Map;
 use crate::net::deadline::Phase;
-use crate::net::machine::WorkerLimits;
 
 /// What makes two upstream connections interchangeable.
 #[derive(Clone, Debug, PartialEq, Eq)]

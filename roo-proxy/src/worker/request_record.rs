@@ -113,7 +113,7 @@ impl Record {
         (span.status, span.error, span.duration) = (self.status, self.error, duration);
         (span.received_bytes, span.sent_bytes) = (self.received, self.sent);
         span.end(self.end, self.note.as_deref());
-        if let Some(mask) = self.client.worker.shared.address_mask.get() {
+        if let Some(mask) = self.client.worker.shared.config.address_mask.as_ref() {
             span.client = mask.apply(span.client);
             span.peer.set_ip(mask.apply(span.peer.ip()));
         }
@@ -335,7 +335,7 @@ impl Drop for Record {
         if let (Some(journal), Some(note)) = (&worker.journal, self.note.take()) {
             let summary = Summary {
                 peer: &self.client.peer,
-                mask: worker.shared.address_mask.get(),
+                mask: worker.shared.config.address_mask.as_ref(),
                 tls: self.client.tls.as_ref(),
                 route: self.entry.as_ref().map(|entry| &entry.origin),
                 status,

@@ -1,7 +1,6 @@
 //! The state that all workers of a proxy share.
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -25,11 +24,11 @@ use super::sessions::Sessions;
 use super::stream_ports::StreamPorts;
 use super::versioned::Snapshot;
 use crate::config::Config;
+use crate::config::machine::WorkerLimits;
 use crate::files::Sites;
 use crate::message::static_replies::Replies;
 use crate::net::budget::Budget;
 use crate::net::listener::Listeners;
-use crate::net::machine::{Machine, WorkerLimits};
 use crate::net::quota::Quota;
 use crate::net::spool::Storage;
 use crate::router::dispatch::Dispatch;
@@ -37,7 +36,6 @@ use crate::router::listener::Listener;
 use crate::router::{NamedPorts, RouteTable};
 use crate::services::ServiceTable;
 use crate::telemetry::access_log::Writer;
-use crate::telemetry::address_mask::AddressMask;
 use crate::telemetry::event::EventSender;
 use crate::telemetry::spans::Queue;
 use crate::tls::{Common, TemporaryCertificate, Tickets, TlsAnswers};
@@ -62,7 +60,6 @@ pub(crate) struct Shared {
     pub(crate) services: ArcSwap<ServiceTable>,
     pub(crate) awaited_services: super::awaited_services::AwaitedServices,
     pub(crate) sites: ArcSwap<Sites>,
-    pub(crate) file_roots: ArcSwap<Vec<PathBuf>>,
     pub(crate) is_private_file: OnceLock<FileTest>,
     pub(crate) scaled: ScaledServices,
     pub(crate) dispatch: Dispatch,
@@ -104,8 +101,6 @@ pub(crate) struct Shared {
     /// For `Config::daily_limit`.
     pub(crate) daily_limiter: Option<Limiter>,
     pub(crate) access: Option<Writer>,
-    /// Set if the access log and spans get shortened addresses.
-    pub(crate) address_mask: OnceLock<AddressMask>,
     /// Set if spans are exported.
     pub(crate) spans: Arc<OnceLock<Queue>>,
     /// To each worker, for those who want to know what it does.
@@ -135,7 +130,6 @@ impl Counts {
 impl Shared {
     pub(crate) fn new(
         config: Config,
-        machine: Machine,
         listeners: &Listeners,
         events: EventSender,
         access: Option<Writer>,
@@ -145,16 +139,16 @@ impl Shared {
         let https = listeners.addresses().find(|(scheme, _)| *scheme == Scheme::Https);
         let own_https_port = https.map_or(0, |(_, address)| address.port());
 
-        let budget = Arc::new(Budget::unlimited(listeners.workers()));
+        let budget = Arc::new(Budget::new(config.memory_budget, listeners.workers()));
         // Files must leave the descriptors to connections and to the store.
         let files_max = (config.limits.connections as u64 / 8).max(16);
 
         Shared {
             spools: Arc::new(Storage::new(budget.clone(), files_max)),
             budget,
-            compressor_memory: Quota::new(machine.compressor_bytes()),
-            worker_limits: machine.worker_limits(listeners.workers()),
-            cache: Cache::default(),
+            compressor_memory: Quota::new(config.machine.compressor_bytes()),
+            worker_limits: config.machine.worker_limits(listeners.workers()),
+            cache: Cache::new(config.cache_bytes),
             drain_timeout: OnceLock::new(),
             wanted_ports: watch::Sender::default(),
             ports: Snapshot::default(),
@@ -176,9 +170,7 @@ impl Shared {
             services: ArcSwap::default(),
             awaited_services: Default::default(),
             sites: ArcSwap::default(),
-            file_roots: ArcSwap::default(),
             is_private_file: OnceLock::new(),
-            address_mask: OnceLock::new(),
             scaled: ScaledServices::default(),
             tls: Common {
                 certificates: Arc::default(),

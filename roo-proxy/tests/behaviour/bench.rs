@@ -1,14 +1,16 @@
 //! A running proxy with a certificate authority of its own.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use roo_proxy::{
-    Certificates, Config, Control, Events, Listeners, Machine, Proxy, RouteTable, Timeouts, certified_key,
+    Certificates, Config, Control, Events, ExplainRequest, Explanation, Listeners, Proxy, RouteTable, Timeouts,
+    certified_key,
 };
-use roo_route::HostPattern;
+use roo_route::{HostPattern, Scheme};
 use rustls::RootCertStore;
 use rustls::sign::CertifiedKey;
 
@@ -29,6 +31,11 @@ impl Bench {
         Bench::with(Config::default())
     }
 
+    /// One that may serve the files below `root`.
+    pub(crate) fn with_file_root(root: &Path) -> Bench {
+        Bench::with(Config { file_roots: [root.to_owned()].into(), ..Config::default() })
+    }
+
     /// One that soon counts a client as gone that has closed its side.
     pub(crate) fn quick_to_notice_hangups(mut config: Config) -> Bench {
         config.timeouts.half_closed = Duration::from_millis(200);
@@ -43,14 +50,10 @@ impl Bench {
         Bench::on(Listeners::bind(loopback(), loopback(), workers).unwrap(), config)
     }
 
-    pub(crate) fn on(listeners: Listeners, config: Config) -> Bench {
-        Bench::on_machine(Machine::default(), listeners, config)
-    }
-
-    pub(crate) fn on_machine(machine: Machine, listeners: Listeners, mut config: Config) -> Bench {
+    pub(crate) fn on(listeners: Listeners, mut config: Config) -> Bench {
         config.resolver.get_or_insert_with(denying_dns);
         let (http, https) = (listeners.http(), listeners.https());
-        let (proxy, events) = Proxy::start_on(machine, listeners, config).unwrap();
+        let (proxy, events) = Proxy::start(listeners, config).unwrap();
         let control = proxy.control();
         Bench { proxy, events, control, http, https, authority: Authority::new() }
     }
@@ -60,10 +63,15 @@ impl Bench {
         self.only_routes(routes);
         let names = routes.iter().filter_map(|(origin, _)| {
             let origin: roo_route::Origin = origin.parse().unwrap();
-            (origin.scheme == roo_route::Scheme::Https).then(|| origin.host.to_string())
+            (origin.scheme == Scheme::Https).then(|| origin.host.to_string())
         });
         let certificates: Vec<_> = names.map(|name| self.authority.issue(&[&name])).collect();
         self.control.set_certificates(Certificates::new(certificates));
+    }
+
+    /// Where `GET /` would go.
+    pub(crate) async fn explain(&self, scheme: Scheme, host: &str, port: Option<u16>) -> Explanation {
+        self.control.explain(&ExplainRequest::new(scheme, host.parse().unwrap(), port)).await.explanation
     }
 
     /// Sets the routes alone.

@@ -39,7 +39,7 @@ async fn it_takes_unknown_names_and_addresses_with_paths_and_policies() {
     }
     assert_eq!(status(&get(bench.http, "shop.test").await), 200);
     assert_eq!(status(&get(bench.http, "*").await), 400);
-    let explained = bench.control.explain(Scheme::Http, &"other.test".parse().unwrap(), None).await;
+    let explained = bench.explain(Scheme::Http, "other.test", None).await;
     assert!(matches!(explained, Explanation::Forward(route) if route.origin == "*:http"));
 }
 

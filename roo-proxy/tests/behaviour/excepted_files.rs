@@ -26,8 +26,7 @@ impl Site {
             std::fs::write(root.path().join(name), name).unwrap();
         }
 
-        let bench = Bench::start();
-        bench.control.set_file_roots(vec![root.path().to_owned()]);
+        let bench = Bench::with_file_root(root.path());
         Site { bench, root, fastcgi: Upstream::listen(async |_| ()).await }
     }
 

@@ -13,7 +13,11 @@ const LAN: &str = "192.168.1.7";
 const OUTSIDE: &str = "198.51.100.7";
 
 fn start() -> Bench {
-    Bench::with(Config { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..Config::default() })
+    start_with(Config::default())
+}
+
+fn start_with(config: Config) -> Bench {
+    Bench::with(Config { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..config })
 }
 
 async fn ask(bench: &Bench, client: &str, url: &str) -> String {
@@ -67,7 +71,7 @@ async fn an_excepted_path_or_network_is_served_by_its_rule_and_nothing_else_open
     );
 
     let request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
-    let explained = bench.control.explain_request(&ExplainRequest { path: "/healthz".into(), ..request }).await;
+    let explained = bench.control.explain(&ExplainRequest { path: "/healthz".into(), ..request }).await;
     assert!(
         explained.policies[0].effect.contains("login does not apply") && explained.rules.len() == 4,
         "{explained:?}"
@@ -127,8 +131,8 @@ fn assert_reported(policy: &Value, routes: &[(&str, Value)], expected: Option<&s
 
 #[tokio::test]
 async fn only_an_item_with_the_host_opens_a_page_that_another_file_serves() {
-    let (bench, root) = (start(), tempfile::tempdir().unwrap());
-    bench.control.set_file_roots(vec![root.path().to_owned()]);
+    let root = tempfile::tempdir().unwrap();
+    let bench = start_with(Config { file_roots: [root.path().to_owned()].into(), ..Config::default() });
     for name in ["index.html", "about.html", "index.php", "remote.php"] {
         std::fs::write(root.path().join(name), name).unwrap();
     }
@@ -160,7 +164,7 @@ async fn only_an_item_with_the_host_opens_a_page_that_another_file_serves() {
             let response = ask(&bench, OUTSIDE, &format!("a.test{path}")).await;
             assert_eq!(status(&response), expected, "{host}{path} {route}");
             let request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
-            let explained = bench.control.explain_request(&ExplainRequest { path: path.into(), ..request }).await;
+            let explained = bench.control.explain(&ExplainRequest { path: path.into(), ..request }).await;
             let effect = if expected == 401 { "applies despite its except" } else { "does not apply" };
             assert!(explained.policies[0].effect.contains(effect) && explained.refusal.is_none(), "{explained:?}");
         }

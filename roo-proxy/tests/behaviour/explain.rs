@@ -9,7 +9,7 @@ use crate::client::{field, get, status};
 use crate::upstream::{Upstream, nobody};
 
 async fn explain(bench: &Bench, scheme: Scheme, host: &str, port: Option<u16>) -> Explanation {
-    bench.control.explain(scheme, &host.parse().unwrap(), port).await
+    bench.explain(scheme, host, port).await
 }
 
 async fn forwarding(bench: &Bench, host: &str) -> Forwarding {

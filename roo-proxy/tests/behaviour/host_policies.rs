@@ -198,7 +198,7 @@ async fn only_roo_s_own_paths_pass_a_login() {
         path: challenge.into(),
         ..ExplainRequest::new(Scheme::Http, "other.test".parse().unwrap(), None)
     };
-    assert_eq!(bench.control.explain_request(&request).await.refusal.map(|refusal| refusal.status), Some(404));
+    assert_eq!(bench.control.explain(&request).await.refusal.map(|refusal| refusal.status), Some(404));
 }
 
 #[tokio::test]

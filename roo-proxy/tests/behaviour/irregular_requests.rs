@@ -57,7 +57,6 @@ async fn headers_reach_http1_upstreams_in_their_usual_capitals() {
 
 #[tokio::test]
 async fn roos_own_headers_reach_http1_clients_in_their_usual_capitals() {
-    let bench = Bench::start();
     let upstream = Upstream::listen(|mut socket| async move {
         read_head(&mut socket).await;
         let _ = socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nmy-OWN: 1\r\nx-tight:1\r\n\r\nfw").await;
@@ -67,7 +66,7 @@ async fn roos_own_headers_reach_http1_clients_in_their_usual_capitals() {
     let file = std::fs::File::create(directory.path().join("firmware.bin")).unwrap();
     // A file that was changed just now gets no `Last-Modified`.
     file.set_modified(std::time::SystemTime::now() - std::time::Duration::from_secs(3600)).unwrap();
-    bench.control.set_file_roots(vec![directory.path().to_owned()]);
+    let bench = Bench::with_file_root(directory.path());
     let edits = json!({"response": {"set": {"x-frame-options": "DENY", "cache-control": "no-store"}}});
     bench.routes(&[
         ("proxied.test:http", json!({"to": upstream.url(), "headers": edits}).to_string()),

@@ -62,7 +62,7 @@ async fn who(bench: &Bench) -> String {
 }
 
 async fn views(bench: &Bench) -> Vec<InstanceView> {
-    match bench.control.explain(Scheme::Http, &"shop.test".parse().unwrap(), None).await {
+    match bench.explain(Scheme::Http, "shop.test", None).await {
         Explanation::Forward(forwarding) => forwarding.instances,
         other => panic!("{other:?}"),
     }

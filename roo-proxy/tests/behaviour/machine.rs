@@ -14,7 +14,7 @@ use crate::client::{Raw, field, get};
 use crate::upstream::{Upstream, read_head};
 
 fn start(machine: Machine, workers: usize) -> Bench {
-    Bench::on_machine(machine, Listeners::bind(loopback(), loopback(), workers).unwrap(), Config::default())
+    Bench::on(Listeners::bind(loopback(), loopback(), workers).unwrap(), Config { machine, ..Config::default() })
 }
 
 /// Opens a response, keeps it in `clients`, and returns its coding.
@@ -36,8 +36,7 @@ async fn compression_falls_back_to_gzip_and_then_to_none_on_any_number_of_worker
         let _ = socket.read_u8().await;
     })
     .await;
-    let mut machine = Machine::default();
-    machine.memory = 128 << 20;
+    let machine = Machine { memory: 128 << 20, ..Machine::default() };
 
     for workers in [1, 4] {
         let bench = start(machine, workers);
@@ -76,8 +75,7 @@ async fn idle_upstream_connections_take_a_quarter_of_the_descriptors() {
     })
     .await;
 
-    let mut machine = Machine::default();
-    machine.descriptors = 20;
+    let machine = Machine { descriptors: 20, ..Machine::default() };
     let bench = start(machine, 1);
     bench.routes(&[("shop.test:http", upstream.url())]);
 

@@ -104,7 +104,7 @@ async fn the_port_of_the_connection_chooses_the_route() {
         }
     }
     assert_eq!(status(&get(at(additional), "b.test\r\nX-Forwarded-Proto: https").await), 403);
-    let explained = bench.control.explain(Scheme::Http, &"a.test".parse().unwrap(), Some(additional)).await;
+    let explained = bench.explain(Scheme::Http, "a.test", Some(additional)).await;
     assert_eq!(explained, roo_proxy::Explanation::UnknownHost);
 }
 

@@ -46,7 +46,7 @@ async fn a_new_task_gets_one_connection_for_all_routes_and_workers_and_no_reques
     for _ in 0..10 {
         assert_eq!(who(&bench).await, "old");
     }
-    assert!(bench.control.upstream_details(9).await.iter().all(|instance| instance.retried == 0));
+    assert!(bench.control.upstreams(9).await.iter().all(|instance| instance.retried == 0));
     let _new = Upstream::echo_at(task(3, port), "new").await;
     eventually("the new task has its share", async || who(&bench).await == "new").await;
 }
@@ -176,7 +176,7 @@ async fn tcp_routes_get_no_connection_and_a_sleeping_service_is_not_woken() {
     bench.control.set_scaled(vec![ScaledService { name: "idle".to_owned(), is_held: true, ..Default::default() }]);
     bench.control.connect_to_unready_instances().await;
     for rule in [tcp.as_str(), "idle.test:http"] {
-        assert_eq!(bench.control.verify_route(&rule.parse().unwrap()).await, Ok(()));
+        assert_eq!(bench.control.verify_route(&rule.parse().unwrap(), true).await.map(drop), Ok(()));
     }
     tokio::time::sleep(QUIET).await;
     assert_eq!(database.connections(), 0);
@@ -189,7 +189,7 @@ async fn a_route_is_verified_by_a_fresh_connection_and_its_health_check() {
     let (app, sick) = (Upstream::echo_at(address, "app").await, Upstream::says(&["HTTP/1.1 500 Oops\r\n\r\n"]).await);
     let checked = json!({"to": sick.url(), "health": {"path": "/up"}});
     bench.routes(&[("shop.test:http", app.url()), ("sick.test:http", checked.to_string())]);
-    let verify = async |rule: &str| bench.control.verify_route(&rule.parse().unwrap()).await;
+    let verify = async |rule: &str| bench.control.verify_route(&rule.parse().unwrap(), true).await.map(drop);
     assert_eq!(who(&bench).await, "app");
     assert_eq!(verify("shop.test:http").await, Ok(()));
     drop(app);

@@ -138,7 +138,7 @@ async fn explain_names_the_rule_and_its_opt_out() {
         ExplainRequest { client: Some(RELAY), ..ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None) };
     for fields in [json!({"allow_clients": [RANGE]}), json!({"match": {"clients": [RANGE]}})] {
         bench.control.set_routes(table(&[], &[("a.test:http", respond(200, fields))]));
-        let explained = json!(bench.control.explain_request(&request).await).to_string();
+        let explained = json!(bench.control.explain(&request).await).to_string();
         assert!(
             explained.contains("Docker's relay") && explained.contains("add the single address 127.18.0.1"),
             "{explained}"

@@ -91,7 +91,6 @@ impl From<roo_kv::Error> for ApiError {
             E::Membership(ChangeError::StillUp { .. }) => (StatusCode::CONFLICT, "node-is-up"),
             E::Rescue(_) => (StatusCode::CONFLICT, "no-rescue"),
             E::Membership(_) => (StatusCode::CONFLICT, "unsafe-change"),
-            _ => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
         };
         let hint = match error {
             E::NoLeader { .. } => Some(NO_LEADER_HINT.to_owned()),

@@ -53,7 +53,6 @@ pub(crate) struct ClientArgs {
     tls: bool,
     /// Trust the CA certificates in this file, as printed by `roo ca api` [env: ROO_CA_FILE]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "ca_file", value_name = "FILE")]
-    #[arg(alias = "cacert")]
     ca_file: Option<PathBuf>,
     /// How long to wait for a response, such as 10s or 2m
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "timeout", value_name = "DURATION")]

@@ -4,7 +4,6 @@ use std::io::{self, Read, Write};
 
 use super::cause;
 use crate::error::Failure;
-use crate::input;
 
 /// The fix for empty standard input, whose usual cause is `docker exec` without `-i`.
 pub(crate) const EMPTY_STDIN_FIX: &str = "in a container, pass standard input with `docker exec -i`";
@@ -19,12 +18,6 @@ pub(crate) fn read_limited(source: impl Read, what: &str, bytes_max: usize) -> R
         return Err(Failure::Failed(format!("{what} has at most {limit}; split it into smaller ones")));
     }
     Ok(bytes)
-}
-
-/// A document as plain UTF-8, which nodes of earlier releases need. Bytes that are not text are left for the node to refuse.
-pub(crate) fn as_utf8(document: Vec<u8>) -> Vec<u8> {
-    let decoded = input::text::decode(&document).map(|text| text.into_owned().into_bytes());
-    decoded.unwrap_or(document)
 }
 
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {

@@ -46,8 +46,6 @@ pub(super) fn read(
     // A CA of one's own sees other things than the DNS tells here.
     let is_public =
         directories.iter().any(|url| [LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING].contains(&url.as_str()));
-    // It has no effect, but a value of the wrong type is still an error.
-    reader.read("acme-rehearsal", |_| Ok(()));
     let challenges = challenge::read(reader, surroundings, server, is_public);
     let mut cas = directories.iter().map(|url| {
         let (extra_roots_pem, verifier) = roots.remove(url).unzip();

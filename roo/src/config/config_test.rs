@@ -284,8 +284,6 @@ fn lets_encrypt_is_treated_with_care_by_default() {
     let usual = cas(&[]);
     assert_eq!(usual.first().limits, roo_acme::Limits::known(roo_acme::LETS_ENCRYPT_PRODUCTION));
     assert!(usual.first().limits.domain.is_some_and(|limit| limit.count == 50));
-    assert_eq!(usual.first().rehearsal, None);
-    assert_eq!(usual, cas(&[("acme-rehearsal", "https://staging.example/d")]), "it is accepted and has no effect");
     assert_eq!(usual, cas(&[("acme-probe", "true")]), "names are looked at");
     assert_ne!(usual, cas(&[("acme-probe", "false")]));
     let other = cas(&[("acme-directory", "https://ca.example/d"), ("acme-limits", "orders=7/1h")]);

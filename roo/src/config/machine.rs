@@ -15,13 +15,13 @@ pub(crate) fn detect() -> Machine {
     };
     let installed = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total(&text));
 
-    let mut machine = Machine::default();
-    machine.cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    machine.memory = lowest(&[installed, groups.memory()]);
-    // The process raises its soft limit to this one.
-    machine.descriptors = lowest(&[getrlimit(Resource::Nofile).maximum]);
-    machine.threads = lowest(&[getrlimit(Resource::Nproc).current, groups.threads()]);
-    machine
+    Machine {
+        cores: std::thread::available_parallelism().map_or(1, NonZero::get),
+        memory: lowest(&[installed, groups.memory()]),
+        // The process raises its soft limit to this one.
+        descriptors: lowest(&[getrlimit(Resource::Nofile).maximum]),
+        threads: lowest(&[getrlimit(Resource::Nproc).current, groups.threads()]),
+    }
 }
 
 fn lowest(limits: &[Option<u64>]) -> usize {

@@ -25,7 +25,8 @@ pub(crate) struct Setting {
     pub(crate) switch: bool,
     /// The key of the original's JSON file that means the same, as a path of object keys.
     pub(crate) original: &'static [&'static str],
-    /// Other names that are understood as file keys and environment variables.
+    /// Other names that are understood as file keys and environment variables. An unknown name only gives a warning, so a
+    /// setting has them where ignoring one would open or lose something: without `ROO_DATA_DIRECTORY`, a node starts empty.
     pub(super) aliases: &'static [&'static str],
     /// Other names of the flag alone.
     pub(crate) flag_aliases: &'static [&'static str],
@@ -234,7 +235,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default("1h"),
 
     LIMITS.setting("connections", "N", "Maximum concurrent client connections of this node; unless set, at most 32 per MiB of memory")
-        .original(&["MaximumConnections"]).also(&["max-connections"]).default("20000"),
+        .original(&["MaximumConnections"]).default("20000"),
     LIMITS.setting("memory-budget", "SIZE", "Memory for transfers that wait for a slow peer, at least 16MB; 0 for no limit")
         .if_unset("half of the memory").see("buffering.md#memory-budget"),
     LIMITS.setting("cache-bytes", "SIZE", "Memory for the response cache, at least 1MB")
@@ -292,7 +293,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CLUSTER.setting("failover-dns", "RECORDS", "Keep the A and AAAA records of a name to the nodes that serve, as NAME=IP,IP; uses the provider of --acme-dns")
         .list().text().see("../how-to/survive-a-machine-failure.md#dns-failover"),
     CLUSTER.setting("voters-max", "N", "Maximum number of voters: 3, 5 or 7; the leader's value applies")
-        .also(&["max-voters"]).default("7"),
+        .default("7"),
     CLUSTER.setting("feature-level", "N", "Keep the cluster from rising above this feature level, so that a rollback stays possible")
         .if_unset("the highest of this release").see("../how-to/upgrade.md#roll-back"),
 
@@ -316,7 +317,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CERTIFICATES.setting("acme-directory", "URLS", "ACME directories in order of preference (comma-separated); `internal` for Roo's own CA, `off` for none")
         .list().also(&["acme-directories", "acme-directory-url", "acme-server", "acme-url"]).if_unset("Let's Encrypt; internal in roo dev").see("../how-to/automatic-https.md"),
     CERTIFICATES.setting("acme-email", "MAIL", "Contact address for the ACME account")
-        .text().also(&["email"]),
+        .text(),
     CERTIFICATES.setting("acme-staging", "BOOL", "Use Let's Encrypt's staging directory, unless --acme-directory is set")
         .switch().original(&["AcmeStaging"]).also(&["staging"]),
     CERTIFICATES.setting("acme-ca-file", "FILE", "PEM file with the CA certificates to trust for the ACME directory instead of the system's; URL=FILE for one directory")
@@ -326,12 +327,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CERTIFICATES.setting("acme-eab", "KID:HMAC", "External account binding (EAB): key ID and HMAC key; URL=KID:HMAC for one directory")
         .list().secret().see("../how-to/automatic-https.md#other-cas"),
     CERTIFICATES.setting("acme-challenge", "LIST", "Challenge types in order of preference (comma-separated)")
-        .list().also(&["acme-challenges"]).if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("certificates.md#challenge-types"),
+        .list().if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("certificates.md#challenge-types"),
     CERTIFICATES.setting("acme-key", "KIND", "Key type of new certificates: p256, p384, rsa2048, or two as in p256+rsa2048")
         .default("p256").see("certificates.md#key-types"),
     CERTIFICATES.setting("acme-profile", "NAME", "ACME profile to request; URL=NAME for one directory")
         .list().text().if_unset("the CA's"),
-    CERTIFICATES.setting("acme-rehearsal", "URL", "Has no effect: Roo tries no order at a staging CA first"),
     CERTIFICATES.setting("acme-limits", "LIMITS", "The CA's rate limits, which ration on-demand and customer names, for example orders=300/3h,domain=50/7d, or `none`; URL=LIMITS for one directory")
         .list().if_unset("Let's Encrypt's published limits, none for others").see("certificates.md#ca-rate-limits"),
     CERTIFICATES.setting("acme-wildcards", "BOOL", "Serve a wildcard certificate for the names that it covers")
@@ -354,7 +354,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DNS_CHALLENGE.setting("acme-dns-secret", "BASE64", "Secret of the TSIG key")
         .secret(),
     DNS_CHALLENGE.setting("acme-dns-accounts", "FILE", "JSON file with the acme-dns account of each name")
-        .text().also(&["acme-dns-accounts-file"]).if_unset("registered as needed"),
+        .text().if_unset("registered as needed"),
     DNS_CHALLENGE.setting("acme-dns-servers", "ADDRS", "DNS servers to poll for propagation before validation (comma-separated)")
         .list().if_unset("those of its zone"),
     DNS_CHALLENGE.setting("acme-dns-wait", "TIME", "Propagation timeout, at most 2h; 0 skips the check")
@@ -367,11 +367,11 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DOCKER.setting("docker-host", "URL", "Address of the Docker daemon")
         .text().if_unset("unix:///var/run/docker.sock"),
     DOCKER.setting("docker-ca", "FILE", "PEM file with the CA certificates to trust for a remote Docker daemon")
-        .text().also(&["docker-ca-file"]).if_unset("the system's").see("../how-to/swarm.md#remote-docker-daemon"),
+        .text().if_unset("the system's").see("../how-to/swarm.md#remote-docker-daemon"),
     DOCKER.setting("docker-cert", "FILE", "PEM file with the client certificate for a remote Docker daemon")
-        .text().also(&["docker-cert-file"]),
+        .text(),
     DOCKER.setting("docker-key", "FILE", "PEM file with the private key of --docker-cert")
-        .text().also(&["docker-key-file"]),
+        .text(),
     DOCKER.setting("labels-from", "PROXIES", "Also create routes from the labels of these proxies: traefik, nginx-proxy, nginx-proxy:public, or none; the cluster stores it")
         .list().if_unset("as stored").see("../how-to/migrate-from-traefik.md"),
     DOCKER.setting("traefik-entrypoints", "LIST", "What Traefik's entry points mean, as in web=redirect,websecure=https+sso@file,db=tcp:5432,metrics=off, or none; the cluster stores it")

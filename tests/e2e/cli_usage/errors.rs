@@ -62,6 +62,6 @@ async fn the_api_ca_file_may_be_saved_on_windows() -> Result<()> {
     let root = shell.command(roo_bin()).args(["ca", "api", "--secret", SECRET]).output().await?;
     shell.file("ca.pem", utf16(&String::from_utf8(root.stdout)?))?;
     shell.file("other.pem", Pki::new()?.root())?;
-    shell.roo("--tls --cacert other.pem status").await?.expect(3, &["not signed by a trusted CA", "--ca-file"])?;
-    until("the node responds", async || shell.ok("--tls --cacert ca.pem status").await).await.map(drop)
+    shell.roo("--tls --ca-file other.pem status").await?.expect(3, &["not signed by a trusted CA", "--ca-file"])?;
+    until("the node responds", async || shell.ok("--tls --ca-file ca.pem status").await).await.map(drop)
 }

@@ -10,7 +10,6 @@ mod failure;
 mod gcloud;
 mod hetzner;
 mod ipv64;
-mod kind;
 mod library;
 mod namecheap;
 mod one_value;
@@ -32,7 +31,6 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
-pub use kind::DnsProviderKind;
 pub use variables::DnsVariables;
 
 use super::addresses::{self, Listing};

@@ -68,18 +68,6 @@ async fn a_name_that_can_not_be_proven_is_not_carried_from_ca_to_ca() {
     assert_eq!(world.second().tally("a.example").orders, 0);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_staging_ca_that_refuses_the_name_is_not_asked() {
-    let mut world = World::of_two(0, rules(90 * DAY, &[]), rules(90 * DAY, &[]));
-    world.configure = |config| config.rehearsal = Some(Box::new(config.rehearsing(SECOND)));
-    world.start_node();
-    world.ca.fail("a.example", 4);
-    world.second().forbid("a.example");
-    world.cluster.want(&["a.example"]);
-    tokio::time::sleep(DAY).await;
-    assert_eq!((world.authority("a.example"), world.second().requests("directory")), (DIRECTORY, 0));
-}
-
 impl World {
     /// Nodes with two CAs.
     pub(super) fn of_two(nodes: usize, first: Rules, second: Rules) -> Self {

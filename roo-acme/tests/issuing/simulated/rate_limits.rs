@@ -17,7 +17,7 @@ fn world() -> World {
     let rules = Rules { life: 90 * DAY, latency: Duration::ZERO, gives_advice: false, limits: &[] };
     let mut world = World::new(0, |clock| Ca::new(rules, clock));
     let limit = Some(Limit { count: 4, window: 7 * DAY });
-    world.limits = Limits { orders: limit, domain: limit, exact: limit, failures: limit };
+    world.limits = Limits { orders: limit, domain: limit };
     world.start_node();
     world
 }

@@ -27,9 +27,6 @@ impl std::str::FromStr for DefaultRule {
 }
 
 impl DefaultRule {
-    /// The key of [`Description::environment`] that holds `.ContainerName`.
-    pub const CONTAINER_NAME: &str = ".ContainerName";
-
     /// Adds the rule to each router that has none. A service without routers gets one if its labels ask for Traefik.
     pub(super) fn apply(&self, service: &mut Description, is_exposed_by_default: bool) {
         let declared = Declared::of(service, is_exposed_by_default);
@@ -92,7 +89,9 @@ fn pipeline(text: &mut &str, service: &Description) -> Option<String> {
                 *text = rest;
                 match word {
                     ".Name" => arguments.push(name(service)),
-                    ".ContainerName" => arguments.push(service.environment.get(word).unwrap_or(&service.name).clone()),
+                    ".ContainerName" => {
+                        arguments.push(service.container_name.as_ref().unwrap_or(&service.name).clone())
+                    }
                     ".Labels" => arguments.push(word.to_owned()),
                     _ if function.is_empty() && arguments.is_empty() => function = word,
                     _ => return None,

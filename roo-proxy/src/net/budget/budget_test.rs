@@ -13,7 +13,7 @@ use super::{Budget, Charge, Memory, Reservation, Stall, is_full, sweep};
 const LIMIT: usize = 8 << 20;
 
 fn install() -> Arc<Budget> {
-    let budget = Arc::new(Budget::unlimited(1));
+    let budget = Arc::new(Budget::new(usize::MAX, 1));
     budget.set_limit(LIMIT);
     budget.install();
     budget

@@ -89,9 +89,9 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn unlimited(workers: usize) -> Budget {
+    pub(crate) fn new(limit: usize, workers: usize) -> Budget {
         Budget {
-            limit: AtomicUsize::new(usize::MAX),
+            limit: AtomicUsize::new(limit),
             bytes: Default::default(),
             waiting_window_bytes: AtomicUsize::new(0),
             stopped_after_millis: AtomicU64::new(STOPPED_AFTER_MILLIS),
@@ -170,7 +170,7 @@ impl Budget {
 }
 
 thread_local! {
-    static BUDGET: RefCell<Arc<Budget>> = RefCell::new(Arc::new(Budget::unlimited(1)));
+    static BUDGET: RefCell<Arc<Budget>> = RefCell::new(Arc::new(Budget::new(usize::MAX, 1)));
     static MEMORY: Cell<Memory> = const { Cell::new(Memory::Roomy) };
     static IS_FULL: Cell<bool> = const { Cell::new(false) };
 }

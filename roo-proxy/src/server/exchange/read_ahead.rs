@@ -205,7 +205,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_response_without_space_retries_seldom_and_starts_once_there_is_some() {
         const BYTES: u64 = 1 << 20;
-        let storage = Arc::new(Storage::new(Arc::new(Budget::unlimited(1)), 8));
+        let storage = Arc::new(Storage::new(Arc::new(Budget::new(usize::MAX, 1)), 8));
         storage.disk.store(Some(Arc::new(Disk { directory: std::env::temp_dir(), bytes_max: 2 * BYTES, reserve: 0 })));
         let mut other = Spool::new(storage.clone(), Purpose::ReadAhead, BYTES);
         assert!(other.reserve(BYTES));
@@ -226,7 +226,7 @@ mod tests {
         const READ: u64 = SMALL_BODY_BYTES as u64;
         const RESPONSES: u64 = 8;
         const BYTES: u64 = 4 * READ;
-        let storage = Arc::new(Storage::new(Arc::new(Budget::unlimited(1)), 8));
+        let storage = Arc::new(Storage::new(Arc::new(Budget::new(usize::MAX, 1)), 8));
         let responses = join_all((0..RESPONSES).map(|_| async {
             let (mut read_ahead, body) = (ReadAhead::new(BYTES, true), Decoder::new(Framing::Length(BYTES)));
             let mut spool = Spool::new(storage.clone(), Purpose::ReadAhead, BYTES);

@@ -153,7 +153,7 @@ async fn download(it: &Transfer, storage: Arc<Storage>, mut from: DuplexStream, 
 }
 
 async fn check(it: &Transfer, purpose: Purpose) {
-    let (budget, directory) = (Arc::new(Budget::unlimited(1)), tempfile::tempdir().unwrap());
+    let (budget, directory) = (Arc::new(Budget::new(usize::MAX, 1)), tempfile::tempdir().unwrap());
     budget.set_limit(it.budget);
     let storage = Arc::new(Storage::new(budget.clone(), 8));
     storage.disk.store(Some(Arc::new(Disk {

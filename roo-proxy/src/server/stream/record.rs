@@ -187,7 +187,7 @@ impl Drop for Record {
         let (Some(journal), Some(note)) = (&self.worker.journal, self.note.take()) else { return };
         let summary = Summary {
             peer: &Peer::new(0, self.ends, false, Scheme::Http),
-            mask: self.worker.shared.address_mask.get(),
+            mask: self.worker.shared.config.address_mask.as_ref(),
             tls: None,
             route: Some(&self.entry.origin),
             status: match self.error.get() {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::net::machine::WorkerLimits;
+use crate::config::machine::WorkerLimits;
 
 const SESSION_BYTES_MAX: usize = 256 << 10;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::config::address_mask::AddressMask;
 use crate::message::cache_status::CacheStatus;
 use crate::message::peer::Peer;
 use crate::message::trace::Trace;
 use crate::router::metrics::WaitReason;
-use crate::telemetry::address_mask::AddressMask;
 use crate::tls::ClientTls;
 use crate::upstream::address::Address;
 

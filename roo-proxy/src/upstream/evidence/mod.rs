@@ -1,4 +1,4 @@
-//! What requests and checks have shown about a route on one node. `roo` decides the route's status from it. Not a stable API.
+//! What requests and checks have shown about a route on one node. `roo` decides the route's status from it.
 //!
 //! - A failed request, or a visitor who leaves without a response, makes the route *suspect*. That causes one *check*: `GET /`.
 //! - Checks go on while they fail. Two failed checks in a row make the route `failing`.
@@ -13,7 +13,6 @@
 //! reads a clock.
 
 mod checks;
-mod deprecated;
 mod messages;
 mod minutes;
 mod outcome;
@@ -31,8 +30,6 @@ use parking_lot::{Mutex, MutexGuard};
 
 use self::checks::Checks;
 pub use self::checks::FailedChecks;
-#[allow(deprecated)]
-pub use self::deprecated::{LONG_WAIT, Visit};
 use self::minutes::Minutes;
 use self::outcome::AtomicOutcome;
 pub use self::outcome::{Outcome, Rejection, RequestFailure, RequestTimes};
@@ -163,7 +160,7 @@ impl Evidence {
     }
 
     /// Records that an instance was replaced or has come back. The counts and the checks start afresh.
-    pub fn record_instance_change(&self, now: Millis) {
+    pub(crate) fn record_instance_change(&self, now: Millis) {
         // The first requests of a route find its first instances, and must count.
         if self.last_suspicion.load(Relaxed) == 0 && self.last_response.load(Relaxed) == 0 {
             return;

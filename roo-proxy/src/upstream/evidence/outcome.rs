@@ -59,7 +59,7 @@ pub enum RequestFailure {
 
 impl Outcome {
     /// Of an upstream's response. `None` if it only refuses an unusual method, as scanners send them.
-    pub fn of_status(status: u16, method: &str) -> Option<Outcome> {
+    pub(crate) fn of_status(status: u16, method: &str) -> Option<Outcome> {
         match status {
             400 => Some(Outcome::Rejection(Rejection::BadRequest)),
             404 => Some(Outcome::Rejection(Rejection::NotFound)),
@@ -70,7 +70,7 @@ impl Outcome {
     }
 
     /// Of a response with this error code. `None` for Roo's own refusals.
-    pub fn of_error(code: &str, status: u16) -> Option<Outcome> {
+    pub(crate) fn of_error(code: &str, status: u16) -> Option<Outcome> {
         let failure = match code {
             "auth-denied" if matches!(status, 400 | 404) => return Some(Outcome::Rejection(Rejection::AuthService)),
             "auth-unavailable" => RequestFailure::AuthUnavailable,

@@ -50,12 +50,6 @@ pub struct Report {
 }
 
 impl Summary {
-    /// For a node that only counts its responses. `high_share_of` is its last failure, if a high share of them has failed.
-    pub fn of_counts(success_age: Option<Millis>, high_share_of: Option<RequestFailure>) -> Summary {
-        let failures = high_share_of.map(|last| FailureSummary { has_high_share: true, ..FailureSummary::of(last) });
-        Summary { success_age, response_age: success_age, rejection: None, failures }
-    }
-
     /// Makes all ages longer.
     pub fn add_age(&mut self, elapsed: Millis) {
         let of_failures = self.failures.iter_mut().flat_map(|it| it.ages.iter_mut().chain([&mut it.onset_age]));

@@ -29,8 +29,6 @@ pub(crate) use self::purge::{Labels, Purges};
 use crate::message::cache_status::CacheStatus;
 use crate::upstream::instance::Instance;
 
-const BYTES_DEFAULT: u64 = 256 << 20;
-
 /// An estimate of the structures around each item.
 const ITEM_BYTES: usize = 512;
 
@@ -126,8 +124,9 @@ struct Item {
     _charge: Charge,
 }
 
+#[derive(Default)]
 pub(crate) struct Cache {
-    bytes_max: AtomicU64,
+    bytes_max: u64,
     used: Arc<AtomicU64>,
     /// Created by the first request.
     items: OnceLock<Items>,
@@ -142,17 +141,9 @@ pub(crate) struct Cache {
     pub(crate) versions_generation: AtomicU64,
 }
 
-impl Default for Cache {
-    fn default() -> Cache {
-        let (used, items, recent, next_id, purges, fetches, next_versions, versions_generation) = Default::default();
-        let bytes_max = BYTES_DEFAULT.into();
-        Cache { bytes_max, used, items, recent, next_id, purges, fetches, next_versions, versions_generation }
-    }
-}
-
 impl Cache {
-    pub(crate) fn set_limit(&self, bytes: u64) {
-        self.bytes_max.store(bytes, Relaxed);
+    pub(crate) fn new(bytes_max: u64) -> Cache {
+        Cache { bytes_max, ..Cache::default() }
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
@@ -161,7 +152,7 @@ impl Cache {
 
     /// The last quarter is for bodies that are arriving, and for evicted ones that clients still read.
     fn stored_bytes_max(&self) -> u64 {
-        self.bytes_max.load(Relaxed) / 4 * 3
+        self.bytes_max / 4 * 3
     }
 
     fn items(&self) -> &Items {

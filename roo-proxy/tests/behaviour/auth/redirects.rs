@@ -31,7 +31,7 @@ async fn only_a_redirect_that_keeps_the_path_precedes_the_login() {
         assert_eq!((status(&member), field(&member, "location")), (302, Some(location)), "{redirect}");
 
         let asked = ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None);
-        let effects = bench.control.explain_request(&asked).await.policies;
+        let effects = bench.control.explain(&asked).await.policies;
         assert_eq!(effects.iter().any(|it| it.effect.contains("follows the login")), !is_public, "{effects:?}");
     }
 }

@@ -61,9 +61,6 @@ async fn a_cached_file_needs_no_thread_and_every_change_shows_at_once() {
             assert_eq!(get(name).await.0, 404, "{name}");
         }
 
-        server.bench.control.set_file_roots(Vec::new());
-        assert_eq!(get("released").await.0, 503);
-        server.bench.control.set_file_roots(vec![server.path("")]);
         assert!(get("released").await.1 == old);
         server.write("v2/released", &new);
         rename(directory, "former");

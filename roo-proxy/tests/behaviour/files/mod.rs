@@ -47,7 +47,9 @@ struct Server {
 
 impl Server {
     fn with(config: Config, files: &[(&str, &[u8])]) -> Server {
-        let server = Server { bench: http3::start(config), directory: tempfile::tempdir().unwrap() };
+        let directory = tempfile::tempdir().unwrap();
+        let file_roots = [directory.path().join("www")].into();
+        let server = Server { bench: http3::start(Config { file_roots, ..config }), directory };
         std::fs::create_dir(server.path("")).unwrap();
         for (path, content) in files {
             server.write(path, content);
@@ -55,7 +57,6 @@ impl Server {
                 server.write(&format!("{path}.{}", &coding[..2]), &bytes);
             }
         }
-        server.bench.control.set_file_roots(vec![server.path("")]);
         server.publish(Site::new(site_files(files)));
         server.bench.routes(&[("shop.test:https", "site:docs")]);
         server
@@ -112,7 +113,7 @@ impl Server {
     async fn explained(&self, path: &str) -> String {
         let mut asked = ExplainRequest::new(Scheme::Http, HOST.parse().unwrap(), None);
         asked.path = path.to_owned();
-        self.bench.control.explain_request(&asked).await.policies.pop().unwrap().effect
+        self.bench.control.explain(&asked).await.policies.pop().unwrap().effect
     }
 
     /// Requires a complete response.

@@ -64,9 +64,8 @@ async fn no_spelling_or_link_leaves_the_root_and_dot_files_are_hidden() {
         server.route(&format!("file:{root}/{directory}"));
         assert_eq!(status(&get(&server, if expected == 200 { "/" } else { "/secret" }).await), expected, "{directory}");
     }
-    server.route(&server.on_disk());
-    server.bench.control.set_file_roots(Vec::new());
-    assert_eq!(outcome(&server.get("/a/", &[]).await), (503, "files-unavailable"));
+    server.route(&format!("file:{root}"));
+    assert_eq!(outcome(&server.get("/www/a/", &[]).await), (503, "files-unavailable"));
 }
 
 #[tokio::test]

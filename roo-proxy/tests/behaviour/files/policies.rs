@@ -81,7 +81,7 @@ async fn policies_apply_as_on_a_proxied_route() {
         assert_eq!(outcome(&server.get("/none", &headers).await), expected.1);
 
         let asked = ExplainRequest::new(Scheme::Http, HOST.parse().unwrap(), None);
-        let explained = server.bench.control.explain_request(&asked).await;
+        let explained = server.bench.control.explain(&asked).await;
         assert!(explained.policies.iter().any(|effect| effect.policy == expected.0), "{explained:?}");
     }
 }

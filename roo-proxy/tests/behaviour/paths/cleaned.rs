@@ -112,7 +112,7 @@ async fn only_with_clean_paths_do_redirects_and_rewrites_decode_reserved_charact
                 let expected = if is_on { with.to_owned() } else { format!("web {path}") };
                 expect(&bench, &[(&format!("GET {path}"), &expected)]).await;
                 let request = ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None);
-                let explained = bench.control.explain_request(&ExplainRequest { path: path.into(), ..request }).await;
+                let explained = bench.control.explain(&ExplainRequest { path: path.into(), ..request }).await;
                 assert_eq!(explained.upstream_path.as_deref(), expected.strip_prefix("web "), "{path}");
             }
         }

@@ -26,7 +26,7 @@ async fn an_explanation_has_the_rule_the_misses_and_the_effects() {
         ("shop.test:https/shut", json!({"policies": "gone"})),
     ]);
     let asked = ExplainRequest { client: Some([192, 0, 2, 1].into()), ..request("/api/users?x") };
-    let explained = bench.control.explain_request(&asked).await;
+    let explained = bench.control.explain(&asked).await;
     assert!(matches!(&explained.explanation, Explanation::Forward(route) if route.origin == "shop.test:https/api/"));
     assert_eq!(explained.upstream_path.as_deref(), Some("/users?x"));
     let rules: Vec<_> = explained.rules.iter().map(|rule| (&rule.key[15..], rule.matched, &*rule.why)).collect();
@@ -46,14 +46,14 @@ async fn an_explanation_has_the_rule_the_misses_and_the_effects() {
 
     let beta =
         ExplainRequest { method: "POST".into(), headers: vec![("x-beta".into(), "1".into())], ..request("/api") };
-    assert_eq!(bench.control.explain_request(&beta).await.matched.as_deref(), Some("shop.test:https/api/;beta"));
+    assert_eq!(bench.control.explain(&beta).await.matched.as_deref(), Some("shop.test:https/api/;beta"));
     for (path, status, effect) in [
         ("/", Some(404), None),
         ("/old", None, Some("answers 302 with the location /new")),
         ("/old/../api", Some(400), Some("may read it as a path of shop.test:https/api/")),
         ("/shut", Some(503), Some("the policy gone does not exist")),
     ] {
-        let explained = bench.control.explain_request(&request(path)).await;
+        let explained = bench.control.explain(&request(path)).await;
         assert_eq!(
             (explained.refusal.map(|refusal| refusal.status), explained.upstream_path),
             (status, None),
@@ -68,7 +68,7 @@ async fn policies_are_listed_in_the_order_in_which_they_run() {
     let web = Upstream::echo("web").await;
     let limits = json!([{"rate": "1/s", "by": "header:x-key"}, {"rate": "2/s", "by": "route"}, "3/s"]);
     let bench = start(&[("shop.test:https", to(&web, json!({"rate_limit": limits, "auth": {"forward": web.url()}})))]);
-    let explained = bench.control.explain_request(&request("/")).await;
+    let explained = bench.control.explain(&request("/")).await;
     let expected = [
         "for each client",
         "removes remote-email",
@@ -89,7 +89,7 @@ async fn the_client_certificate_of_the_origin_is_listed_for_its_paths() {
     let ca = rcgen::generate_simple_self_signed(["ca.test".to_owned()]).unwrap().cert.pem();
     let root = to(&web, json!({"client_tls": {"ca": ca}}));
     let bench = start(&[("shop.test:https", root), ("shop.test:https/api", to(&web, json!({"compress": true})))]);
-    let explained = bench.control.explain_request(&request("/api")).await;
+    let explained = bench.control.explain(&request("/api")).await;
     let names: Vec<_> = explained.policies.iter().map(|policy| &*policy.policy).collect();
     assert_eq!(names, ["client_tls", "compress", "cdn_cache"]);
 }
@@ -107,7 +107,7 @@ async fn only_a_certain_reply_of_a_policy_is_named() {
     ] {
         bench.control.set_routes(table(&[("shop.test:https", to(&web, fields.clone()))]));
         for (client, expected) in clients.into_iter().zip(expected) {
-            let (_, reply) = bench.control.explain_with_reply(&ExplainRequest { client, ..request("/") }).await;
+            let reply = bench.control.explain(&ExplainRequest { client, ..request("/") }).await.reply;
             let reply = reply.map(|reply| format!("{} {}", reply.policy, reply.status));
             assert_eq!(reply.unwrap_or_default(), expected, "{fields} {client:?}");
         }

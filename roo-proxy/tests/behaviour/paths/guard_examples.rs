@@ -10,12 +10,11 @@ use crate::upstream::Upstream;
 
 #[tokio::test]
 async fn the_examples_of_the_access_check_hold() {
-    let bench = Bench::start();
     let web = Upstream::echo("web").await;
     let other = Upstream::echo("other").await;
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("a.html"), "a").unwrap();
-    bench.control.set_file_roots(vec![root.path().to_owned()]);
+    let bench = Bench::with_file_root(root.path());
 
     let files = |tried: &str, mut fields: Value| {
         fields["to"] = format!("file:{}", root.path().display()).into();

@@ -50,6 +50,6 @@ async fn a_removed_prefix_leads_to_no_hidden_path() {
 
     let mut asked = ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None);
     asked.path = "/en/data".to_owned();
-    let effect = bench.control.explain_request(&asked).await.policies.remove(0).effect;
+    let effect = bench.control.explain(&asked).await.policies.remove(0).effect;
     assert!(effect.contains("shop.test:http/data/") && effect.contains("a route of its own"), "{effect}");
 }

@@ -49,7 +49,7 @@ async fn a_path_follows_the_password_of_its_site() {
 
     let mut asked = ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None);
     asked.path = "/api/users".to_owned();
-    let effect = bench.control.explain_request(&asked).await.policies.remove(0).effect;
+    let effect = bench.control.explain(&asked).await.policies.remove(0).effect;
     assert!(effect.contains("protection of shop.test:http (auth)") && effect.contains(r#""auth": "none""#), "{effect}");
 
     rules.set_policy(&"login".parse().unwrap(), policy(&login(BOB)[0].1));
@@ -75,8 +75,7 @@ async fn an_http_rule_redirects_while_it_would_open_a_protected_https_rule() {
     let location = format!("308 https://shop.test:{}/api/users", bench.https.port());
     expect(&bench, &[("GET /api/users", &location), (AS_ANN, &location)]).await;
 
-    let explained =
-        bench.control.explain_request(&ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None)).await;
+    let explained = bench.control.explain(&ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None)).await;
     assert!(matches!(explained.explanation, Explanation::Redirect { .. }), "{explained:?}");
     assert!(explained.policies[0].effect.contains("shop.test:https is protected"), "{explained:?}");
 

@@ -25,7 +25,8 @@ impl Php {
         let response = self.send(&format!("GET {path}"), "").await;
         let mut asked = ExplainRequest::new(Scheme::Http, HOST.parse().unwrap(), None);
         (asked.path, asked.client) = (path.to_owned(), Some([127, 0, 0, 1].into()));
-        let (explained, reply) = self.bench.control.explain_with_reply(&asked).await;
+        let explained = self.bench.control.explain(&asked).await;
+        let reply = explained.reply.as_ref();
         let predicted = explained.refusal.as_ref().map(|it| it.status).or(reply.map(|it| it.status)).unwrap_or(200);
         assert_eq!(predicted, status(&response), "{path}: {explained:?}\n{response}");
         if let Some(file) = body(&response).strip_prefix("content of ") {

@@ -11,7 +11,7 @@ use super::{Fpm, HOST, Php, body, own_address};
 use crate::bench::SOON;
 
 async fn instances(php: &Php) -> Vec<InstanceView> {
-    let explanation = php.bench.control.explain(Scheme::Http, &HOST.parse().unwrap(), None).await;
+    let explanation = php.bench.explain(Scheme::Http, HOST, None).await;
     let Explanation::Forward(route) = explanation else { panic!("{explanation:?}") };
     route.instances
 }
@@ -68,7 +68,9 @@ async fn health_checks_and_domain_checks_use_fastcgi() {
     let ask = async |name: &str| php.bench.control.ask_domain(&HOST.parse().unwrap(), &name.parse().unwrap()).await;
     assert!(matches!(ask("good.test").await, DomainVerdict::Approved));
     assert!(matches!(ask("bad.test").await, DomainVerdict::Refused));
-    php.bench.control.set_file_roots(Vec::new());
+    let outside_roots =
+        json!({"to": php.fpm.url(), "files": {"root": php.root.path().parent()}, "domains": {"ask": "/check"}});
+    php.bench.routes(&[("shop.test:https", outside_roots.to_string())]);
     assert!(matches!(ask("good.test").await, DomainVerdict::Unavailable(_)));
 }
 

@@ -42,9 +42,14 @@ impl Php {
     }
 
     fn with(config: Config, files: &[&str]) -> Php {
-        let (fpm, root) = (Fpm::start(own_address()).unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        Php::launch(Config { file_roots: [root.path().to_owned()].into(), ..config }, root, files)
+    }
+
+    /// The proxy may read `root` only if `config` says so.
+    fn launch(config: Config, root: tempfile::TempDir, files: &[&str]) -> Php {
+        let fpm = Fpm::start(own_address()).unwrap();
         let bench = http3::start(Config { unix_upstreams: vec![fpm.socket.parent().unwrap().to_owned()], ..config });
-        bench.control.set_file_roots(vec![root.path().to_owned()]);
         bench.control.set_buffer_directory(root.path().to_owned(), 1 << 30, 0);
         // For the certificate.
         bench.routes(&[("shop.test:https", r#"{"respond": "-"}"#)]);

@@ -1,5 +1,6 @@
 //! Which script a path runs, and which it must not.
 
+use roo_proxy::Config;
 use serde_json::json;
 
 use super::{Php, body};
@@ -41,8 +42,8 @@ async fn a_path_is_a_script_a_file_a_directory_or_goes_to_the_index() {
     let unavailable = ["GET /app.php", "POST /", "POST /.a"].map(|request| (request, "503 files-unavailable"));
     php.route(json!({"files": {"root": php.root.path().join("missing")}}));
     php.expect(&unavailable).await;
-    php.route(json!({}));
-    php.bench.control.set_file_roots(Vec::new());
+    // Outside the file roots.
+    php.route(json!({"files": {"root": php.root.path().parent()}}));
     php.expect(&unavailable).await;
 }
 
@@ -191,8 +192,7 @@ async fn a_rule_can_open_a_part_of_a_protected_application() {
 
 #[tokio::test]
 async fn without_files_every_request_runs_the_index_script() {
-    let php = Php::start(&["index.php", "other.php", "x.jpg"]);
-    php.bench.control.set_file_roots(Vec::new());
+    let php = Php::launch(Config::default(), tempfile::tempdir().unwrap(), &["index.php", "other.php", "x.jpg"]);
     php.route(json!({"files": null, "fastcgi": {"root": php.root.path()}}));
     php.expect(&["GET /", "GET /other.php", "GET /x.jpg", "GET /x.jpg/y.php"].map(|request| (request, INDEX))).await;
 }
@@ -254,7 +254,7 @@ async fn a_directory_that_htaccess_denies_is_not_served() {
     .await;
     let mut asked = roo_proxy::ExplainRequest::new(roo_route::Scheme::Http, super::HOST.parse().unwrap(), None);
     asked.path = "/data/pages/a.txt".to_owned();
-    let explained = php.bench.control.explain_request(&asked).await;
+    let explained = php.bench.control.explain(&asked).await;
     assert!(explained.policies.last().unwrap().effect.contains("remove the .htaccess file"), "{explained:?}");
 
     std::fs::remove_file(php.root.path().join("data/.htaccess")).unwrap();

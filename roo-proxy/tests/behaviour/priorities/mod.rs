@@ -47,8 +47,7 @@ impl Site {
         }
 
         let upstream = Upstream::listen(respond).await;
-        let bench = http3::start(config);
-        bench.control.set_file_roots(vec![files.path().into()]);
+        let bench = http3::start(Config { file_roots: [files.path().to_owned()].into(), ..config });
         bench.routes(&[("shop.test:https", upstream.url())]);
         bench.only_routes(&[
             ("shop.test:https", upstream.url()),

@@ -156,7 +156,7 @@ async fn outcome(request: JoinHandle<String>) -> String {
 }
 
 async fn waiting(bench: &Bench) -> usize {
-    bench.control.upstream_details(1).await.first().map_or(0, |details| details.waiting)
+    bench.control.upstreams(1).await.first().map_or(0, |details| details.waiting)
 }
 
 async fn until_waiting(bench: &Bench, requests: usize) {

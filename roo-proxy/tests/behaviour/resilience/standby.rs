@@ -256,7 +256,7 @@ async fn explain_shows_which_side_gets_the_next_request() {
     let first = Upstream::echo("first").await;
     let (bench, _standby) = with_standby(json!({ "to": SERVICE })).await;
     let is_standby_picked = async || {
-        let explanation = bench.control.explain(Scheme::Http, &"app.test".parse().unwrap(), None).await;
+        let explanation = bench.explain(Scheme::Http, "app.test", None).await;
         let Explanation::Forward(forwarding) = explanation else { panic!("{explanation:?}") };
         let standby = forwarding.instances.iter().find(|instance| instance.why.starts_with("standby")).unwrap();
         standby.state == InstanceState::Picked

@@ -27,7 +27,7 @@ async fn only_a_safe_request_with_502_or_503_is_retried() {
         assert_eq!(outcome(start(&site.bench, line)).await, expected.to_string(), "{line} {status}");
         assert_eq!(site.take_counts(), [1, usize::from(is_retried)]);
         assert_eq!(tail(&site.bench).await[0].retries, u32::from(is_retried));
-        let retried: u64 = site.bench.control.upstream_details(9).await.iter().map(|details| details.retried).sum();
+        let retried: u64 = site.bench.control.upstreams(9).await.iter().map(|details| details.retried).sum();
         assert_eq!(retried, u64::from(is_retried));
     }
 }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use http::{HeaderName, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use roo_proxy::Config;
 use serde_json::Value;
 
 use crate::bench::{Bench, SOON};
@@ -35,7 +36,11 @@ type Headers<'a> = &'a [(&'static str, &'a str)];
 
 /// A proxy with this route for [`HOST`], on both schemes.
 fn proxy(route: Value) -> Bench {
-    let bench = Bench::start();
+    proxy_with(Config::default(), route)
+}
+
+fn proxy_with(config: Config, route: Value) -> Bench {
+    let bench = Bench::with(config);
     bench.routes(&[("shop.test:https", route.to_string()), ("shop.test:http", route.to_string())]);
     bench
 }

@@ -86,10 +86,10 @@ async fn stalled_files_tunnels_and_tcp_connections_are_evicted() {
     let upstream = endless("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n").await;
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("large"), content(8 << 20)).unwrap();
-    let (bench, port) = (Bench::with(Config { opens_ports: true, ..Config::default() }), free());
-    bench.control.set_memory_budget(BUDGET);
+    let file_roots = [directory.path().to_owned()].into();
+    let bench = Bench::with(Config { opens_ports: true, memory_budget: BUDGET, file_roots, ..Config::default() });
+    let port = free();
     bench.control.set_stopped_after(SOON_STOPPED);
-    bench.control.set_file_roots(vec![directory.path().into()]);
     bench.only_routes(&[
         ("files.test:http", format!("file:{}", directory.path().display())),
         ("tunnel.test:http", upstream.url()),
@@ -151,7 +151,6 @@ async fn a_client_that_slows_down_is_neither_evicted_nor_timed_out() {
     let node = Full::start(Duration::from_secs(7)).await;
     let control = &node.bench.control;
     control.set_memory_budget(usize::MAX);
-    control.set_file_roots(vec![directory.path().into()]);
     node.bench.only_routes(&[
         ("video.test:http", json!({"to": video.url(), "body_timeout": "8s"}).to_string()),
         ("tunnel.test:http", tunnel.url()),
@@ -226,11 +225,12 @@ impl Full {
                 .unwrap()
         })
         .await;
-        let bench = http3::start_with_workers(Config::default(), 1);
+        // Tests add routes to temporary directories of their own.
+        let file_roots = [std::env::temp_dir()].into();
+        let bench = http3::start_with_workers(Config { file_roots, ..Config::default() }, 1);
         bench.routes(&[("shop.test:https", upstream.url())]);
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("file"), content(LARGE_BYTES)).unwrap();
-        bench.control.set_file_roots(vec![directory.path().into()]);
         bench.only_routes(&[
             ("shop.test:https", json!({"to": upstream.url(), "buffer": false}).to_string()),
             ("shop.test:http", upstream.url()),

@@ -134,9 +134,10 @@ impl Prediction {
             client: Some([127, 0, 0, 1].into()),
             ..ExplainRequest::new(Scheme::Https, HOST.parse().unwrap(), None)
         };
-        let (explained, reply) = site.bench.control.explain_with_reply(&asked).await;
+        let explained = site.bench.control.explain(&asked).await;
+        let reply = explained.reply.as_ref();
         let names = explained.policies.iter().map(|effect| &effect.policy);
-        let mut before = names.take_while(|name| reply.as_ref().is_none_or(|reply| reply.policy != **name));
+        let mut before = names.take_while(|name| reply.is_none_or(|reply| reply.policy != **name));
         let authenticates = before.any(|name| name.starts_with("auth."));
         let expected = match (&reply, &explained.refusal) {
             (None, Some(refusal)) => Expected::Status(refusal.status),

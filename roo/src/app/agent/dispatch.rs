@@ -30,12 +30,13 @@ pub(super) fn start(
     let address = listeners.dispatch().unwrap_or(address);
     let config = roo_proxy::Config {
         limits: fd_limit::capped(&Limits::default()),
+        machine: machine::detect(),
         opens_later: true,
         other_listeners: api.into_iter().collect(),
         ..Default::default()
     };
-    let (proxy, events) = Proxy::start_on(machine::detect(), listeners, config)
-        .map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    let (proxy, events) =
+        Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
     essential::spawn(liveness::watch(proxy.control()));
     let (loaded, is_loaded) = oneshot::channel();
     essential::spawn(publish(registry, proxy.control(), defaults, loaded));

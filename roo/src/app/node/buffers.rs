@@ -59,8 +59,6 @@ impl Shortage {
 }
 
 pub(super) fn start(context: &mut Context<'_>) {
-    context.control.set_memory_budget(context.config.memory_budget);
-
     let (control, store, shutdown) = (context.control.clone(), context.store.clone(), context.shutdown.clone());
     let (directory, bytes_max) = (context.config.data_dir.clone(), context.config.buffer_bytes);
     let problems = context.problems.clone();

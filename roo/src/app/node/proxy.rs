@@ -22,8 +22,6 @@ pub(super) fn start(
 ) -> Result<(Proxy, Events), Failure> {
     let access_log =
         config.access_log.clone().map(|log| AccessLog { node: store.status().node_id.to_string().into(), ..log });
-    let machine = config.machine;
-    let address_mask = config.access_log_mask;
     let config = roo_proxy::Config {
         access_log,
         trace_context: config.trace,
@@ -40,14 +38,16 @@ pub(super) fn start(
         daily_limit: config.legacy.daily_limit,
         limits: fd_limit::capped(&config.limits),
         timeouts: config.timeouts.clone(),
+        machine: config.machine,
+        memory_budget: config.memory_budget,
+        cache_bytes: config.cache_bytes as u64,
+        file_roots: config.file_roots.clone().into(),
+        address_mask: config.access_log_mask,
         ..roo_proxy::Config::default()
     };
 
-    let (proxy, events) = Proxy::start_on(machine, listeners, config)
-        .map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
-    if let Some(mask) = address_mask {
-        proxy.control().mask_addresses(mask);
-    }
+    let (proxy, events) =
+        Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
     essential::spawn(liveness::watch(proxy.control()));
     Ok((proxy, events))
 }

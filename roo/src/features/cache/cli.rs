@@ -32,11 +32,7 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
     // A purge covers both schemes, so a URL can be pasted as it is.
     let target = target.strip_prefix("https://").or_else(|| target.strip_prefix("http://")).unwrap_or(target);
     let (host, prefix) = target.split_at(target.find('/').unwrap_or(target.len()));
-    let mut purge = json!({ "host": host, "prefix": prefix, "tag": tag });
-    // A node of an earlier release refuses the field.
-    if *exact {
-        purge["exact"] = true.into();
-    }
+    let purge = json!({ "host": host, "prefix": prefix, "tag": tag, "exact": exact });
     let response = client.send(Method::POST, "/roo/v1/cache/purge", body(&purge)).await?;
     let Purged { applied, pending, .. } = client::parse(&response)?;
     let nodes = applied.len() + pending.len();

@@ -22,9 +22,8 @@ const USAGE_TOPIC: &str = "cache-usage";
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
 const CACHE_BYTES: &str = "roo_cache_bytes";
 
-/// Sets the cache's limit, applies purges, and answers other nodes.
+/// Applies purges, and answers other nodes.
 pub(crate) fn start(context: &mut Context<'_>) {
-    context.control.set_cache_bytes(context.config.cache_bytes as u64);
     purges::start(context);
     let control = context.control.clone();
     context.store.serve_calls(USAGE_TOPIC, move |_, _| {

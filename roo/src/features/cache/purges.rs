@@ -36,15 +36,12 @@ pub(super) fn host(text: &str) -> Result<HostPattern, roo_route::NameError> {
 
 /// What to purge for `entry`, if `previous` was applied last. In doubt, everything.
 fn purge_for(entry: &Entry, previous: Option<&Entry>) -> CachePurge {
-    let mut purge = CachePurge::default();
     let is_next = previous.map_or(entry.version == 1, |previous| {
         entry.create_revision == previous.create_revision && entry.version == previous.version + 1
     });
-    if is_next && let Ok(record) = serde_json::from_slice::<Record>(&entry.value) {
-        (purge.host, purge.prefix) = (host(&record.host).ok(), record.prefix);
-        (purge.exact, purge.tag, purge.rules) = (record.exact, record.tag, record.rules);
-    }
-    purge
+    let record = serde_json::from_slice(&entry.value).ok().filter(|_| is_next);
+    let Some(Record { host: name, prefix, exact, tag, rules, .. }) = record else { return CachePurge::default() };
+    CachePurge { host: host(&name).ok(), prefix, exact, tag, rules }
 }
 
 pub(super) fn start(context: &mut Context<'_>) {

@@ -288,9 +288,12 @@ impl CertificateBook {
         if !standing.wanted || uses_wildcard {
             return None;
         }
-        let mut records = NameRecords::default();
-        (records.facts, records.attempts) = (standing.facts.clone(), standing.attempts.clone());
-        (records.renewal, records.wish) = (standing.renewal.clone(), standing.wish.clone());
+        let records = NameRecords {
+            facts: standing.facts.clone(),
+            attempts: standing.attempts.clone(),
+            renewal: standing.renewal.clone(),
+            wish: standing.wish.clone(),
+        };
         records.waiting(&self.authority, name, &self.ledgers.borrow(), clock::now())
     }
 

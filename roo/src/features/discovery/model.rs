@@ -177,8 +177,8 @@ pub(crate) struct Outage {
     pub(crate) message: String,
 }
 
-impl From<&roo_docker::Outage> for Outage {
-    fn from(outage: &roo_docker::Outage) -> Self {
+impl From<&roo_docker::OutageSummary> for Outage {
+    fn from(outage: &roo_docker::OutageSummary) -> Self {
         Self { service: outage.service.clone(), cause: name_of(outage.cause), message: outage.message.clone() }
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use roo_acme::Authority;
-use roo_docker::{Outage, OutageCause};
+use roo_docker::{OutageCause, OutageSummary};
 use roo_kv::{Key, Phase, Status, Store};
 use roo_route::ShellWord;
 
@@ -165,7 +165,7 @@ fn with_restored_id(finding: Finding) -> Finding {
 fn services(statuses: &Statuses, named: &HashSet<String>) -> Vec<Finding> {
     let report = &statuses.docker;
     let is_outage = |problem: &LabelProblem| {
-        let is_apart = |it: &Outage| it.service == problem.service && it.cause == OutageCause::NoSharedNetwork;
+        let is_apart = |it: &OutageSummary| it.service == problem.service && it.cause == OutageCause::NoSharedNetwork;
         problem.label == NETWORK_LABEL && report.outages.iter().any(is_apart)
     };
     let labels = report.problems.iter().chain(&report.conflicts).filter(|problem| !is_outage(problem)).map(|it| {
@@ -189,7 +189,7 @@ fn services(statuses: &Statuses, named: &HashSet<String>) -> Vec<Finding> {
     findings
 }
 
-pub(super) fn outage(statuses: &Statuses, outage: &Outage) -> Finding {
+pub(super) fn outage(statuses: &Statuses, outage: &OutageSummary) -> Finding {
     let is_expected = matches!(outage.cause, OutageCause::Starting | OutageCause::NoReplicas);
     Finding::of(Check::Service, Severity::error_if(!is_expected), statuses.problem_of(outage)).about(&outage.service)
 }

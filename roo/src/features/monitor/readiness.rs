@@ -173,7 +173,7 @@ impl Monitor {
         for rule in rules {
             let route = state.table.rule(rule);
             let is_checked = route.and_then(|it| it.settings().health.as_ref()).is_some_and(|it| it.port.is_none());
-            let check = self.control.check_route(rule, checks.is_empty() && !is_checked).await;
+            let check = self.control.verify_route(rule, checks.is_empty() && !is_checked).await;
             let check = check.map_err(|cause| format!("route {rule} has no ready instance: {cause}"));
             let is_ready = check.is_ok();
             checks.push((rule.to_string(), check));

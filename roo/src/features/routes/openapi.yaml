@@ -91,7 +91,7 @@ paths:
       x-errors:
         "400": [bad-apply, bad-query]
         "409": [apply-conflict, feature-level, protection-lost]
-        "503": [busy, partly-applied]
+        "503": [busy]
   /roo/v1/export:
     get:
       operationId: exportRoutes

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use roo_docker::Outage;
+use roo_docker::OutageSummary;
 use roo_kv::{Batch, Entry, Key, LeaseId, ReadLevel, Revision, Scan, Store};
 use serde::{Deserialize, Serialize};
 
@@ -22,17 +22,17 @@ pub(crate) struct StoppedList {
     /// Each key with its revision, so that an outdated list does not cover the route of a successor.
     rules: BTreeMap<String, u64>,
     /// Why the containers are stopped.
-    outages: Vec<Outage>,
+    outages: Vec<OutageSummary>,
 }
 
 impl StoppedList {
     pub(crate) fn new<'a>(
         rules: impl Iterator<Item = (&'a Key, Revision)>,
-        outages: impl Iterator<Item = &'a Outage>,
+        outages: impl Iterator<Item = OutageSummary>,
     ) -> Self {
         Self {
             rules: rules.take(RULES_MAX).map(|(key, revision)| (key.to_string(), revision.0)).collect(),
-            outages: outages.take(OUTAGES_MAX).cloned().collect(),
+            outages: outages.take(OUTAGES_MAX).collect(),
         }
     }
 
@@ -77,7 +77,7 @@ impl Stopped {
     }
 
     /// The outages in all lists but the one under `own`.
-    pub(crate) fn outages_except<'a>(&'a self, own: &'a Key) -> impl Iterator<Item = &'a Outage> {
+    pub(crate) fn outages_except<'a>(&'a self, own: &'a Key) -> impl Iterator<Item = &'a OutageSummary> {
         self.0.iter().filter(move |(key, _)| *key != own).flat_map(|(_, (list, _))| &list.outages)
     }
 }

@@ -2,8 +2,8 @@
 
 use std::hash::Hash;
 
+use crate::config::machine::WorkerLimits;
 use crate::map::Map;
-use crate::net::machine::WorkerLimits;
 
 /// Two generations. When the newer one is full, the older one is dropped; a hit moves an item to the newer one.
 pub(super) struct Cache<K, V> {

@@ -9,8 +9,8 @@ use flate2::{Compress, Compression, FlushCompress, Status};
 use zstd::stream::raw::{self, CParameter, InBuffer, Operation, OutBuffer};
 
 use super::encoding::Encoding;
+use crate::config::machine::WorkerLimits;
 use crate::net::budget::admission;
-use crate::net::machine::WorkerLimits;
 use crate::net::quota::{Quota, Reservation};
 use crate::pipeline::body::BodyTransform;
 

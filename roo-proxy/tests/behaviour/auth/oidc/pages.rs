@@ -102,8 +102,8 @@ async fn explain_says_that_roo_answers_its_own_paths() {
     ] {
         let mut request = ExplainRequest::new(Scheme::Https, HOST.parse().unwrap(), None);
         (request.method, request.path) = (method.into(), format!("/.roo/oidc/{name}"));
-        let (explained, reply) = site.bench.control.explain_with_reply(&request).await;
-        assert_eq!((reply.unwrap().status, explained.upstream_path), (status, None));
+        let explained = site.bench.control.explain(&request).await;
+        assert_eq!((explained.reply.unwrap().status, explained.upstream_path), (status, None));
         let mut of_request = explained.policies.iter().filter(|policy| policy.policy != "cdn_cache");
         assert!(of_request.all(|policy| policy.effect.starts_with("Roo answers")), "{name}");
     }

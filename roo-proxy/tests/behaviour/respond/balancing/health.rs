@@ -55,7 +55,7 @@ impl Checked {
 async fn explained(bench: &Bench, place: usize, is_wanted: impl Fn(&InstanceView) -> bool) -> InstanceView {
     let deadline = tokio::time::Instant::now() + SOON;
     loop {
-        let explanation = bench.control.explain(Scheme::Http, &"shop.test".parse().unwrap(), None).await;
+        let explanation = bench.explain(Scheme::Http, "shop.test", None).await;
         let Explanation::Forward(route) = explanation else { panic!("{explanation:?}") };
         if is_wanted(&route.instances[place]) {
             return route.instances[place].clone();

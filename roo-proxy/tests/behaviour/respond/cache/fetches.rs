@@ -29,10 +29,14 @@ impl Scripted {
         Scripted::with(json!({"cache": cache})).await
     }
 
-    async fn with(mut route: Value) -> Scripted {
+    async fn with(route: Value) -> Scripted {
+        Scripted::start_with(Config::default(), route).await
+    }
+
+    async fn start_with(config: Config, mut route: Value) -> Scripted {
         let listener = TcpListener::bind(loopback()).await.unwrap();
         route["to"] = format!("http://{}", listener.local_addr().unwrap()).into();
-        Scripted { bench: proxy(route), listener }
+        Scripted { bench: proxy_with(config, route), listener }
     }
 
     async fn client(&self) -> Raw {
@@ -188,8 +192,8 @@ async fn a_full_cache_keeps_the_stale_page() {
         format!("Content-Length: {BYTES}\r\n\r\n{page}"),
         format!("Transfer-Encoding: chunked\r\n\r\n{BYTES:x}\r\n{page}\r\n0\r\n\r\n"),
     ] {
-        let site = Scripted::start(json!({"stale": "1h"})).await;
-        site.bench.control.set_cache_bytes(200_000);
+        let config = Config { cache_bytes: 200_000, ..Config::default() };
+        let site = Scripted::start_with(config, json!({"cache": {"stale": "1h"}})).await;
         site.store("Age: 601\r\n").await;
         let (mut client, response) = (site.client().await, format!("{HEAD}{body}"));
         let mut fetch = site.fetch().await;

@@ -14,9 +14,10 @@ use std::sync::atomic::Ordering::SeqCst;
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::Incoming;
+use roo_proxy::Config;
 use serde_json::{Value, json};
 
-use super::{Headers, Version, header, proxy};
+use super::{Headers, Version, header, proxy, proxy_with};
 use crate::bench::Bench;
 use crate::client::full;
 use crate::upstream::Upstream;
@@ -36,6 +37,10 @@ struct Site {
 
 impl Site {
     async fn start(fields: Value) -> Site {
+        Site::start_with(Config::default(), fields).await
+    }
+
+    async fn start_with(config: Config, fields: Value) -> Site {
         let requests = Arc::new(AtomicUsize::new(0));
         let counter = requests.clone();
         let upstream = Upstream::serve(move |request: Request<Incoming>| {
@@ -51,7 +56,7 @@ impl Site {
             std::future::ready(response.status(number("x-status").unwrap_or(200) as u16).body(full(body)).unwrap())
         })
         .await;
-        Site { bench: proxy(route(&upstream, fields)), upstream, requests }
+        Site { bench: proxy_with(config, route(&upstream, fields)), upstream, requests }
     }
 
     fn edit(&self, fields: Value) {

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use roo_proxy::{CachePurge, Config, ScaledService, ServiceTable};
+use roo_proxy::{CachePurge, ScaledService, ServiceTable};
 
 use super::*;
 use crate::bench::{SOON, eventually};
@@ -143,8 +143,7 @@ async fn an_exact_purge_drops_one_page() {
         for line in lines {
             site.send(line, &[FRESH]).await;
         }
-        let mut purge = CachePurge::default();
-        (purge.prefix, purge.exact) = (prefix.to_owned(), true);
+        let purge = CachePurge { prefix: prefix.to_owned(), exact: true, ..CachePurge::default() };
         site.bench.control.purge_cache(purge);
         for (line, is_kept) in lines.into_iter().zip(kept) {
             assert_eq!(site.is_hit(line, &[]).await, is_kept, "{line} after {prefix}");
@@ -154,8 +153,7 @@ async fn an_exact_purge_drops_one_page() {
 
 #[tokio::test]
 async fn urls_that_are_never_stored_evict_no_page() {
-    let site = Site::start(json!({})).await;
-    site.bench.control.set_cache_bytes(200_000);
+    let site = Site::start_with(Config { cache_bytes: 200_000, ..Config::default() }, json!({})).await;
     site.send("GET /", &[FRESH]).await;
     for number in 0..150 {
         let request = format!("GET /?{number:04000} HTTP/1.0\r\nHost: {HOST}\r\n\r\n");
@@ -280,9 +278,13 @@ async fn a_purge_drops_exactly_what_it_names() {
         (HOST, "", None, Some("shop.test:http"), [true; 3]),
         ("*.test", "", None, Some("shop.test:https"), [false; 3]),
     ] {
-        let mut purge = CachePurge::default();
-        (purge.host, purge.prefix) = (host.parse().ok(), prefix.to_owned());
-        (purge.tag, purge.rules) = (tag.map(String::from), rule.map(|rule: &str| vec![rule.to_owned()]));
+        let purge = CachePurge {
+            host: host.parse().ok(),
+            prefix: prefix.to_owned(),
+            exact: false,
+            tag: tag.map(String::from),
+            rules: rule.map(|rule: &str| vec![rule.to_owned()]),
+        };
         site.bench.control.purge_cache(purge);
         for ((line, tags), is_kept) in pages.into_iter().zip(kept) {
             assert_eq!(site.is_hit(line, &[FRESH, tags]).await, is_kept, "{line} after {host}{prefix} {tag:?}");
@@ -293,8 +295,7 @@ async fn a_purge_drops_exactly_what_it_names() {
 #[tokio::test]
 async fn endless_queries_variants_and_tags_stay_within_the_limit() {
     const LIMIT: u64 = 400_000;
-    let site = Site::start(json!({})).await;
-    site.bench.control.set_cache_bytes(LIMIT);
+    let site = Site::start_with(Config { cache_bytes: LIMIT, ..Config::default() }, json!({})).await;
     let send = async |path: &str, text: &str| {
         let headers = format!("reply-vary: x-v\r\nx-v: {text}\r\nreply-cache-tag: {text}\r\n{}: {}", FRESH.0, FRESH.1);
         let response =

@@ -85,8 +85,8 @@ impl Run {
         let mut proxies = Vec::new();
         for _ in Policies::ALL {
             let trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
-            let bench = Bench::with(Config { trusted_proxies, ..Config::default() });
-            bench.control.set_file_roots(vec![backends.root.path().to_owned()]);
+            let file_roots = [backends.root.path().to_owned()].into();
+            let bench = Bench::with(Config { trusted_proxies, file_roots, ..Config::default() });
             let connection = connect(&bench);
             proxies.push((bench, connection));
         }

@@ -79,8 +79,7 @@ fn connection_option<'a, 'w>(root: &'a Command, words: &'w [OsString]) -> Option
     let flag = word.strip_prefix("--")?;
     let (name, has_value) = flag.split_once('=').map_or((flag, false), |(name, _)| (name, true));
     let mut options = root.get_arguments().filter(|arg| arg.get_help_heading() == Some(CONNECTION));
-    let option = options
-        .find(|arg| arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name)))?;
+    let option = options.find(|arg| arg.get_long() == Some(name))?;
     let length = if option.get_action().takes_values() && !has_value { 2 } else { 1 };
     Some((option, words.get(..length)?))
 }

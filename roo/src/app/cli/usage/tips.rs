@@ -9,9 +9,10 @@ use roo_route::parse::suggest::{self, Candidate};
 
 use super::walk;
 
-/// What other programs call the flags of `roo run`.
+/// What other programs call the flags that are no fields of a route.
 const FLAG_NAMES: &[(&str, &[&str])] = &[
     ("swarm", &["docker", "compose"]),
+    ("ca-file", &["cacert"]),
     ("docker-host", &["docker socket"]),
     ("http", &["port", "listen", "bind", "http port"]),
     ("https", &["port", "listen", "bind", "https port"]),
@@ -87,7 +88,9 @@ fn flag_candidate(arg: &Arg, has_route_flags: bool) -> Option<Candidate<'_, &str
         return None;
     }
 
-    let names = std::iter::once(long).chain(arg.get_all_aliases().unwrap_or_default());
+    // So `--allow-clients`, after the field `allow_clients`, leads to `--allow-client`.
+    let field_names = field.into_iter().flat_map(|field| [Some(field.path()), field.label()]).flatten();
+    let names = std::iter::once(long).chain(field_names);
     let common_names = field.map_or_else(|| common_names(FLAG_NAMES, long), Field::common_names);
     Some(Candidate::new(long, names, common_names))
 }

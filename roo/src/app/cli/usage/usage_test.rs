@@ -83,7 +83,7 @@ fn connection_options_move_behind_the_subcommand() {
         ("roo --addr a --json route ls", "roo route ls --addr a --json"),
         ("roo --addr=a kv --tls put k -- --json", "roo kv put --addr=a --tls k -- --json"),
         ("roo --token route status", "roo status --token route"),
-        ("roo --cacert f token --addr a ls", "roo token ls --cacert f --addr a"),
+        ("roo --ca-file f token --addr a ls", "roo token ls --ca-file f --addr a"),
         ("roo --addr a status --addr b", "roo status --addr a --addr b"),
         ("roo --addr a --secret s token", "roo token --secret s"),
         ("roo --addr a --json check f", "roo check --json f"),

@@ -134,8 +134,7 @@ impl Session {
     }
 
     async fn serve(&mut self, mut subscription: Subscription, snapshot: Snapshot) -> Result<Infallible, CloseReason> {
-        let mut scopes = Scopes::default();
-        (scopes.read, scopes.write) = (self.rights.read.prefixes(), self.rights.write.prefixes());
+        let scopes = Scopes { read: self.rights.read.prefixes(), write: self.rights.write.prefixes() };
         self.send(ToAgent::Hello(scopes)).await?;
         self.send_records(snapshot).await?;
         if let Some(scaled) = self.scaled_if_changed() {

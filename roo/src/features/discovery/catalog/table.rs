@@ -240,8 +240,13 @@ mod tests {
 
     /// A daemon that reports the task or container `new` of `shop`.
     fn daemon(state: Watch) -> Snapshot {
-        let task =
-            Task { id: "new".to_owned(), address: [10, 0, 0, 2].into(), state: TaskState::Running, bridge: None };
+        let task = Task {
+            id: "new".to_owned(),
+            address: [10, 0, 0, 2].into(),
+            state: TaskState::Running,
+            bridge: None,
+            image: None,
+        };
         let service = Service { name: "shop".to_owned(), tasks: vec![task], ..Service::default() };
         Snapshot { state, services: vec![service], ..Snapshot::default() }
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use roo_docker::{DefaultRule, EntryPoints, Problem, Service, Severity, TRAEFIK_CLIENT_ADDRESS, Transports};
+use roo_docker::{
+    DefaultRule, EntryPoints, Problem, ProblemKind, Service, Severity, TRAEFIK_CLIENT_ADDRESS, Transports,
+};
 use roo_route::ShellWord;
 use serde_json::Value;
 
@@ -150,7 +152,13 @@ impl Traefik {
     /// `message` continues a sentence that starts with the option.
     fn warning(&self, option: &str, message: &str) -> Problem {
         let (service, label) = (self.service.clone(), option.to_owned());
-        Problem { service, label, message: format!("{option} {message}"), severity: Severity::Warning }
+        Problem {
+            service,
+            label,
+            message: format!("{option} {message}"),
+            severity: Severity::Warning,
+            kind: ProblemKind::Plain,
+        }
     }
 
     /// The warnings about what is outside the entry points.

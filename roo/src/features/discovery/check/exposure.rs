@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roo_docker::{Problem, Severity};
+use roo_docker::{Problem, ProblemKind, Severity};
 use roo_route::Route;
 
 use super::ports::Port;
@@ -58,5 +58,11 @@ fn is_exposed(ports: &[Port], target: u16) -> bool {
 }
 
 fn warning(service: &str, message: String) -> Problem {
-    Problem { service: service.to_owned(), label: "ports".to_owned(), message, severity: Severity::Warning }
+    Problem {
+        service: service.to_owned(),
+        label: "ports".to_owned(),
+        message,
+        severity: Severity::Warning,
+        kind: ProblemKind::Plain,
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_docker::{Description, LabelSources, Problem, Severity, is_secret_label};
+use roo_docker::{Description, LabelSources, Problem, ProblemKind, Severity, is_secret_label};
 
 use super::interpolate::escape_lone_dollars;
 use super::scope::Scope;
@@ -25,7 +25,13 @@ impl LabelFinding {
 
     pub(super) fn of(self, service: &str) -> Problem {
         let Self { label, severity, message } = self;
-        Problem { service: service.to_owned(), message: format!("{label} {message}"), label, severity }
+        Problem {
+            service: service.to_owned(),
+            message: format!("{label} {message}"),
+            label,
+            severity,
+            kind: ProblemKind::Plain,
+        }
     }
 }
 

@@ -22,8 +22,8 @@ use std::path::PathBuf;
 
 use clap::Args as ClapArgs;
 use roo_docker::{
-    DefaultRule, Description, EntryPoints, LabelRoute, LabelSources, Problem, Service, SettingValue, Severity,
-    Snapshot, Transports, look_at_images,
+    DefaultRule, Description, EntryPoints, LabelRoute, LabelSources, Problem, ProblemKind, Service, SettingValue,
+    Severity, Snapshot, Transports, look_at_images,
 };
 use roo_route::ShellWord;
 use serde_json::json;
@@ -44,14 +44,7 @@ pub(crate) struct Args {
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// The same as FILE, as in `docker compose -f`
-    #[arg(
-        short = 'f',
-        long = "file",
-        short_alias = 'c',
-        alias = "compose-file",
-        value_name = "FILE",
-        conflicts_with = "files"
-    )]
+    #[arg(short = 'f', long = "file", value_name = "FILE", conflicts_with = "files")]
     flagged_files: Vec<PathBuf>,
     /// Read variables from this file; the environment overrides it [default: .env beside the first file]
     #[arg(long, value_name = "FILE")]
@@ -284,7 +277,13 @@ fn retain_stored_routes(
     let DesiredRules { granted, conflicts, warnings, .. } =
         DesiredRules::of(SWARM_SOURCE_PREFIX, &snapshot, &StoredRules::new());
     for (found, severity) in [(conflicts, Severity::Error), (warnings, Severity::Warning)] {
-        let problem = |Conflict { service, label, message, .. }| Problem { service, label, message, severity };
+        let problem = |Conflict { service, label, message, .. }| Problem {
+            service,
+            label,
+            message,
+            severity,
+            kind: ProblemKind::Plain,
+        };
         problems.extend(found.into_iter().map(problem));
     }
     problems

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_docker::{Problem, Service, Severity, led_to, unshared};
+use roo_docker::{Problem, ProblemKind, Service, Severity, led_to, unshared};
 
 use super::scope::Scope;
 use super::service::{Declared, merged};
@@ -125,6 +125,7 @@ fn undeclared(service: &Service, name: &str) -> Problem {
             "networks names '{name}', which the file does not declare: add it to the file's own `networks`, with `external: true` if it already exists"
         ),
         severity: Severity::Error,
+        kind: ProblemKind::Plain,
     }
 }
 

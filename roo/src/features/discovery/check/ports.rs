@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use roo_docker::{Problem, Service, Severity};
+use roo_docker::{Problem, ProblemKind, Service, Severity};
 
 use super::scope::Scope;
 use crate::error::Failure;
@@ -68,7 +68,7 @@ pub(super) fn problems(services: &[Service], ports: &BTreeMap<String, Vec<Port>>
                     "{label} routes to port {published}, which is the published port; inside the container it is {inside}, \
                      and Roo connects to the container: write {inside}"
                 );
-                Problem { service: service.name.clone(), label, message, severity: Severity::Warning }
+                Problem { service: service.name.clone(), label, message, severity: Severity::Warning, kind: ProblemKind::Plain }
             }));
         }
     }

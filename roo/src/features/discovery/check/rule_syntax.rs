@@ -1,6 +1,6 @@
 //! Rules in the syntax of Traefik v2. Roo reads both versions, so it serves routers that Traefik v3 ignores.
 
-use roo_docker::{Description, Problem, Severity};
+use roo_docker::{Description, Problem, ProblemKind, Severity};
 
 /// Adds one warning for each such router, in place of the warnings about its routes. If Traefik's version is unknown, it
 /// does so only for routers that have some.
@@ -36,6 +36,7 @@ pub(super) fn report(services: &[Description], is_v3: Option<bool>, problems: &m
                 label: label.clone(),
                 message,
                 severity: Severity::Warning,
+                kind: ProblemKind::Plain,
             });
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_docker::{DefaultRule, Description, Exposed, Ports, is_proxy_variable};
+use roo_docker::{Description, Exposed, Ports, is_proxy_variable};
 
 use super::entry_points::Traefik;
 use super::exposure::is_api_variable;
@@ -171,12 +171,12 @@ impl Declared {
         container_labels.extend(self.labels);
         let mut environment = self.environment;
         environment.retain(|name, _| is_proxy_variable(name));
-        environment.extend(self.container_name.map(|name| (DefaultRule::CONTAINER_NAME.to_owned(), name)));
         Description {
             name,
             service_labels: self.deploy_labels,
             container_labels,
             environment,
+            container_name: self.container_name,
             image: self.image,
             ports: Ports { published: published.into_iter().collect(), exposed: Exposed::Unseen },
             ..Description::default()

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use roo_docker::{DefaultRule, Description};
+use roo_docker::Description;
 
 use super::compose::{self, Project};
 use super::{Args, files};
@@ -58,8 +58,7 @@ impl Project {
                 };
                 service.container_labels.extend(labels.into_iter().filter_map(label));
                 if let Some(project) = &self.name {
-                    let name = service.environment.entry(DefaultRule::CONTAINER_NAME.to_owned());
-                    name.or_insert_with(|| format!("{project}-{}-1", written.name));
+                    service.container_name.get_or_insert_with(|| format!("{project}-{}-1", written.name));
                 }
             }
             service

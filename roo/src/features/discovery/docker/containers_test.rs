@@ -37,7 +37,7 @@ fn snapshot(hosts: &str) -> Snapshot {
 }
 
 fn task(id: &str, state: TaskState) -> Task {
-    Task { id: id.to_owned(), address: [10, 0, 1, 9].into(), state, bridge: None }
+    Task { id: id.to_owned(), address: [10, 0, 1, 9].into(), state, bridge: None, image: None }
 }
 
 /// A container in the store, by the hosts that it asks for.

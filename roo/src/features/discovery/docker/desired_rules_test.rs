@@ -246,8 +246,7 @@ fn an_exited_container_leaves_its_requests_to_a_canary_and_keeps_the_settings_of
             let mut snapshot = snapshot(&[("web", &[own, main]), ("canary", &["roo.weight=10", canary])]);
             let web = snapshot.services.iter_mut().find(|service| service.name == "web").unwrap();
             let cause = roo_docker::OutageCause::Exited;
-            (web.is_down, web.outage) =
-                (true, Some(roo_docker::Outage { service: "web".into(), cause, message: String::new() }));
+            (web.is_down, web.outage) = (true, Some(roo_docker::Outage { cause, reason: String::new(), fix: None }));
             let mut store = Store::new();
             apply_snapshot(&mut store, &snapshot, None);
             let routes = store.values().map(|route| (route.has_shared_settings(), route.settings().weight));

@@ -192,7 +192,7 @@ fn instances(service: &Service, port: u16, lease: LeaseId, door: &Door) -> Vec<I
             source: door.source.parse::<Source>().ok()?,
             state,
             weight: Weight::default(),
-            metadata: version::with_image(metadata(service, task, door), service, task),
+            metadata: version::with_image(metadata(service, task, door), task),
             ttl: Some(TTL),
         })
     };
@@ -203,7 +203,7 @@ fn metadata(service: &Service, task: Option<&Task>, door: &Door) -> Metadata {
     if door.source == PLAIN_SOURCE {
         return origins::told(service, task);
     }
-    Metadata::try_new(version::label_metadata(service)).unwrap_or_default()
+    Metadata::try_new(service.metadata.clone()).unwrap_or_default()
 }
 
 /// The instances that a snapshot amounts to. `port` supplies ports that labels do not give.

@@ -8,7 +8,7 @@ use crate::features::routes::Stored;
 const LEASE: LeaseId = LeaseId(7);
 
 fn task(id: &str, state: TaskState) -> Task {
-    Task { id: id.to_owned(), address: [10, 0, 1, 9].into(), state, bridge: None }
+    Task { id: id.to_owned(), address: [10, 0, 1, 9].into(), state, bridge: None, image: None }
 }
 
 fn snapshot(tasks: Vec<Task>) -> Snapshot {

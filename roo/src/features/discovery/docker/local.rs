@@ -79,18 +79,12 @@ impl Local {
 
     /// The services whose containers must get no requests, although Docker's DNS may resolve their names.
     pub(crate) fn unready(&self) -> Vec<String> {
-        let outages =
-            self.containers.iter().flat_map(|snapshot| &snapshot.services).filter_map(|one| one.outage.as_ref());
-        let unready = outages.filter(|outage| outage.cause != OutageCause::NoSharedNetwork);
-        unready.map(|outage| outage.service.to_ascii_lowercase()).collect()
+        names_without_task(self.containers.iter().flat_map(|snapshot| &snapshot.services))
     }
 
     /// The Swarm services that a manager knows to have no task, so that requests need not wait for Docker's DNS.
     pub(crate) fn without_tasks(&self) -> Vec<String> {
-        let services = current(self.services.as_ref()).into_iter().flat_map(|snapshot| &snapshot.services);
-        let outages = services.filter_map(|one| one.outage.as_ref());
-        let down = outages.filter(|outage| outage.cause != OutageCause::NoSharedNetwork);
-        down.map(|outage| outage.service.to_ascii_lowercase()).collect()
+        names_without_task(current(self.services.as_ref()).into_iter().flat_map(|snapshot| &snapshot.services))
     }
 
     /// Whether this node wrote the record of a container.
@@ -118,4 +112,11 @@ impl Local {
 
 fn current(snapshot: Option<&Arc<Snapshot>>) -> Option<&Snapshot> {
     snapshot.map(Arc::as_ref).filter(|snapshot| snapshot.state == State::Watching && snapshot.tasks_error.is_none())
+}
+
+/// The names of the services that have an outage, in lower case. One that only runs outside Roo's networks still has tasks.
+fn names_without_task<'a>(services: impl Iterator<Item = &'a roo_docker::Service>) -> Vec<String> {
+    let down =
+        services.filter(|it| it.outage.as_ref().is_some_and(|outage| outage.cause != OutageCause::NoSharedNetwork));
+    down.map(|service| service.name.to_ascii_lowercase()).collect()
 }

@@ -35,7 +35,7 @@ mod writer;
 
 use std::sync::Arc;
 
-use roo_docker::{Diagnoses, Outage, Service, Snapshot, State};
+use roo_docker::{OutageSummary, Service, Snapshot, State};
 use roo_kv::{Revision, Store};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -86,7 +86,6 @@ pub(crate) struct SwarmState {
     locks: Locks,
     containers: watch::Receiver<Arc<Snapshot>>,
     plain_conflicts: watch::Receiver<Vec<Conflict>>,
-    plain_diagnoses: watch::Receiver<Diagnoses>,
     /// The catalog reports here which revision of the instances the proxy has loaded.
     pub(super) loaded_instances: watch::Sender<Revision>,
 }
@@ -103,18 +102,10 @@ impl SwarmState {
     }
 
     /// The outages that this machine's daemon reports, with their causes and fixes.
-    pub(crate) fn own_outages(&self) -> Vec<(Outage, Problem)> {
-        let of = |snapshot: &Snapshot, diagnoses: &Diagnoses, is_container| -> Vec<_> {
-            let current = snapshot.services.iter().filter(|_| snapshot.state == State::Watching);
-            let explained = |it: &Outage| (it.clone(), outage_problem(it, diagnoses.get(&it.service), is_container));
-            current.filter_map(Service::reported_outage).map(explained).collect()
-        };
-        let (services, containers) = (self.snapshots.borrow().clone(), self.containers.borrow().clone());
-        [
-            of(&services, self.handle.deployments().diagnoses(), false),
-            of(&containers, &self.plain_diagnoses.borrow(), true),
-        ]
-        .concat()
+    pub(crate) fn own_outages(&self) -> Vec<(OutageSummary, Problem)> {
+        let mut outages = report::explained_outages(&self.snapshots.borrow(), false);
+        outages.extend(report::explained_outages(&self.containers.borrow(), true));
+        outages
     }
 
     /// Label problems and outages: of services as this manager or else the lock holder sees them, of local containers, and of
@@ -128,7 +119,7 @@ impl SwarmState {
         swarm: Option<&Self>,
         store: &Store,
         routes: &routes::State,
-        others: Vec<Outage>,
+        others: Vec<OutageSummary>,
     ) -> Report {
         let mut report = match swarm {
             Some(swarm) => swarm.own_report().await,
@@ -249,8 +240,8 @@ pub(super) fn publish(
     let DockerAt { host, tls } = node.docker.clone();
     let settings = SourceSettings::new(node, store.clone(), vault.clone());
     let config = roo_docker::Config { host, tls, label_sources: settings.feed(), ..roo_docker::Config::default() };
-    let (containers, plain_diagnoses) =
-        roo_docker::follow_containers_with_diagnoses(config.clone(), node.data_dir.join(SERVED_FILE), shutdown.clone());
+    let containers =
+        roo_docker::follow_containers(config.clone(), Some(node.data_dir.join(SERVED_FILE)), shutdown.clone());
     let started = containers.started.clone();
     essential::spawn(task_events::mark(containers.stopping, Registrar::new(store.clone()), shutdown.clone()));
     essential::spawn(paused::follow(containers.snapshots.clone(), Registrar::new(store.clone())));
@@ -275,7 +266,6 @@ pub(super) fn publish(
         locks,
         containers: containers.snapshots,
         plain_conflicts,
-        plain_diagnoses,
         loaded_instances,
     };
 

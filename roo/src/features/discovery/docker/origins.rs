@@ -40,8 +40,7 @@ pub(super) fn told(service: &Service, task: Option<&Task>) -> Metadata {
     }
     let origins = values.into_iter().enumerate().map(|(place, value)| (name(place), value));
     let bridge = task.and_then(|task| Some((BRIDGE.to_owned(), task.bridge.clone()?)));
-    Metadata::try_new(origins.chain(bridge).chain(super::version::label_metadata(service)).collect())
-        .unwrap_or_default()
+    Metadata::try_new(origins.chain(bridge).chain(service.metadata.clone()).collect()).unwrap_or_default()
 }
 
 fn name(place: usize) -> String {

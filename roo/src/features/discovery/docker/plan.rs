@@ -238,7 +238,13 @@ mod tests {
 
     #[test]
     fn a_holder_that_is_down_passes_its_origin_to_a_service_with_running_tasks() {
-        let task = Task { id: "t".to_owned(), address: [10, 0, 1, 9].into(), state: TaskState::Running, bridge: None };
+        let task = Task {
+            id: "t".to_owned(),
+            address: [10, 0, 1, 9].into(),
+            state: TaskState::Running,
+            bridge: None,
+            image: None,
+        };
         let served = stored(&[("a.example:https", OURS)]);
         let refused = |holder_to: &str, is_down: bool, tasks: Vec<Task>, current: &Routes| {
             let mut labels = snapshot(&[("a.example", holder_to)]);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roo_discovery::Instance;
-use roo_docker::{Diagnosis, Outage, OutageCause, Snapshot, State};
+use roo_docker::{OutageCause, OutageSummary, Service, Snapshot, State};
 use roo_kv::{ReadLevel, Scan, Store};
 use roo_route::{Origin, ShellWord};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ const PUBLISHES: &str = "that publishes the site through this Roo cluster";
 pub(crate) struct Report {
     pub(crate) problems: Vec<LabelProblem>,
     pub(crate) conflicts: Vec<LabelProblem>,
-    pub(crate) outages: Vec<Outage>,
+    pub(crate) outages: Vec<OutageSummary>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failed_updates: Vec<FailedUpdate>,
     /// Origins that get no route because of a label problem, each with its service.
@@ -53,18 +53,15 @@ impl Report {
             .services
             .iter()
             .flat_map(|service| service.faulty.iter().map(|route| (document::rule(route), service.name.clone())));
-        let stopped = snapshot
-            .services
-            .iter()
-            .filter(|it| it.is_stopped() && !it.routes.is_empty() && it.label_metadata().next().is_none());
-        let exposed_ports =
-            snapshot.problems.iter().filter_map(|it| Some((it.service.clone(), it.exposed_ports()?.to_owned())));
+        let stopped =
+            snapshot.services.iter().filter(|it| it.is_stopped() && !it.routes.is_empty() && it.metadata.is_empty());
+        let exposed_ports = snapshot.problems.iter().filter_map(|it| Some((it.service.clone(), it.exposed_ports()?)));
         Self {
             exposed_ports: exposed_ports.collect(),
             stopped: stopped.map(|service| service.name.clone()).collect(),
             problems: snapshot.problems.iter().filter(|it| it.exposed_ports().is_none()).map(Into::into).collect(),
             conflicts: conflicts.iter().map(Into::into).collect(),
-            outages: current.filter_map(|service| service.reported_outage().cloned()).collect(),
+            outages: current.filter_map(Service::reported_outage).collect(),
             failed_updates: Vec::new(),
             on_hold: on_hold.collect(),
             affected_rules: BTreeSet::new(),
@@ -142,7 +139,7 @@ impl Report {
     }
 
     /// Why the service behind a destination URL has no running task.
-    pub(crate) fn outage_of(&self, destination: &str) -> Option<&Outage> {
+    pub(crate) fn outage_of(&self, destination: &str) -> Option<&OutageSummary> {
         let service = instances::service_of_url(destination)?;
         self.outages.iter().find(|outage| outage.service.eq_ignore_ascii_case(&service))
     }
@@ -163,7 +160,7 @@ impl Report {
 
 impl From<&roo_docker::Problem> for LabelProblem {
     fn from(problem: &roo_docker::Problem) -> Self {
-        let roo_docker::Problem { service, label, message, severity } = problem.clone();
+        let roo_docker::Problem { service, label, message, severity, .. } = problem.clone();
         let (cause, fix) = problem.awaited_consent().map(|(cause, fix)| (cause.to_owned(), fix.to_owned())).unzip();
         Self { service, label, message, severity: Some(name_of(severity)), cause, fix, origin: None }
     }
@@ -192,10 +189,26 @@ impl LabelProblem {
     }
 }
 
-/// The cause and the fix of an outage. Only the node that sees it has its `diagnosis`.
-pub(crate) fn outage_problem(outage: &Outage, diagnosis: Option<&Diagnosis>, is_container: bool) -> Problem {
-    let (service, diagnosis) = (&outage.service, diagnosis.filter(|it| it.kind == outage.cause));
-    let fix = diagnosis.and_then(|it| it.fix.clone()).unwrap_or_else(|| match (outage.cause, is_container) {
+/// The outages in a snapshot of this machine's daemon, each with its cause and its fix.
+pub(super) fn explained_outages(snapshot: &Snapshot, is_container: bool) -> Vec<(OutageSummary, Problem)> {
+    let mut explained = Vec::new();
+    for service in snapshot.services.iter().filter(|_| snapshot.state == State::Watching) {
+        let (Some(summary), Some(outage)) = (service.reported_outage(), &service.outage) else { continue };
+        let cause = format!("service {}: {}", service.name, outage.reason);
+        let fix = outage.fix.clone().unwrap_or_else(|| general_fix(&summary, is_container));
+        explained.push((summary, Problem { cause, fix }));
+    }
+    explained
+}
+
+/// The cause and the fix of an outage of which only the summary is known.
+pub(crate) fn outage_problem(outage: &OutageSummary, is_container: bool) -> Problem {
+    Problem { cause: format!("service {}: {}", outage.service, outage.message), fix: general_fix(outage, is_container) }
+}
+
+fn general_fix(outage: &OutageSummary, is_container: bool) -> String {
+    let service = &outage.service;
+    match (outage.cause, is_container) {
         (OutageCause::NoSharedNetwork, true) => {
             format!(
                 "add Roo's network to its `networks` in the Compose file, or run `docker network connect NETWORK CONTAINER`; \
@@ -204,15 +217,15 @@ pub(crate) fn outage_problem(outage: &Outage, diagnosis: Option<&Diagnosis>, is_
         }
         (OutageCause::NoSharedNetwork, false) => {
             format!(
-                "attach {service} and Roo to one network: `docker service update --network-add NETWORK {}`; {PUBLISHES}", ShellWord(service)
+                "attach {service} and Roo to one network: `docker service update --network-add NETWORK {}`; {PUBLISHES}",
+                ShellWord(service)
             )
         }
         (_, true) => {
             "`docker ps --all` shows the state of its containers, and `docker logs CONTAINER` their errors".to_owned()
         }
         (_, false) => format!("`docker service ps --no-trunc {}` shows its tasks and their errors", ShellWord(service)),
-    });
-    Problem { cause: format!("service {service}: {}", diagnosis.map_or(&outage.message, |it| &it.cause)), fix }
+    }
 }
 
 /// The containers of this name that take requests, on any node.
@@ -237,9 +250,9 @@ mod tests {
     fn only_a_swarm_service_gets_swarm_commands() {
         use OutageCause::{NoReplicas, NoSharedNetwork, Starting, TaskFailed, Unhealthy};
         for cause in [NoReplicas, NoSharedNetwork, Starting, TaskFailed, Unhealthy] {
-            let down = Outage { service: "shop_web".to_owned(), cause, message: String::new() };
+            let down = OutageSummary { service: "shop_web".to_owned(), cause, message: String::new() };
             for is_container in [false, true] {
-                let fix = outage_problem(&down, None, is_container).fix;
+                let fix = outage_problem(&down, is_container).fix;
                 assert_eq!(fix.contains("docker service"), !is_container, "{cause:?}");
                 assert_eq!(fix.contains("publishes the site"), cause == NoSharedNetwork, "{cause:?}");
             }

@@ -3,18 +3,13 @@
 use std::collections::BTreeMap;
 
 use roo_discovery::{Instance, Metadata};
-use roo_docker::{Service, Task};
+use roo_docker::Task;
 
 const IMAGE: &str = "image";
 
-/// The metadata that labels give all instances of the service.
-pub(super) fn label_metadata(service: &Service) -> BTreeMap<String, String> {
-    service.label_metadata().map(|(name, value)| (name.clone(), value.clone())).collect()
-}
-
 /// Adds the task's image, if it fits.
-pub(super) fn with_image(metadata: Metadata, service: &Service, task: Option<&Task>) -> Metadata {
-    let Some(image) = task.and_then(|task| service.image_of(task)) else { return metadata };
+pub(super) fn with_image(metadata: Metadata, task: Option<&Task>) -> Metadata {
+    let Some(image) = task.and_then(|task| task.image.as_deref()) else { return metadata };
     let mut pairs = BTreeMap::from(metadata.clone());
     pairs.insert(IMAGE.to_owned(), image.to_owned());
     Metadata::try_new(pairs).unwrap_or(metadata)

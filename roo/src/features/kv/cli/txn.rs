@@ -55,7 +55,7 @@ struct Operation {
 pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
     let client = &args.client;
     let from_stdin = args.file == Path::new("-");
-    let document = stdio::as_utf8(read(&args.file, from_stdin)?);
+    let document = read(&args.file, from_stdin)?;
     let branches: Branches = input::json::parse(&document).unwrap_or_default();
     let on_success = route_changes(client, &branches.success).await?;
     let on_failure = route_changes(client, &branches.failure).await?;

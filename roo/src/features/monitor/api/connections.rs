@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Query, State};
-use roo_proxy::{ConnectionView, UpstreamDetails, UpstreamView};
+use roo_proxy::{ConnectionView, UpstreamView};
 use serde::Deserialize;
 
 use super::Shared;
@@ -52,10 +52,22 @@ pub(crate) async fn connections(
 
 /// `GET /roo/v1/upstreams?limit=N`: the instances that routes lead to, as far as they were asked.
 pub(crate) async fn upstreams(State(api): Shared, query: InQuery<LimitQuery>) -> Result<Json<Vec<Upstream>>, ApiError> {
-    let row = |UpstreamDetails { view, retried, waiting, .. }| {
-        let UpstreamView { route, upstream, address, state, active, idle, cause, ejections, out_seconds } = view;
+    let row = |view| {
+        let UpstreamView {
+            route,
+            upstream,
+            address,
+            state,
+            active,
+            idle,
+            cause,
+            ejections,
+            out_seconds,
+            retried,
+            waiting,
+        } = view;
         let (route, upstream, state) = (route.to_string(), upstream.to_string(), state.to_owned());
         Upstream { route, upstream, address, state, active, idle, cause, ejections, out_seconds, retried, waiting }
     };
-    Ok(Json(api.control.upstream_details(limit(query)?).await.into_iter().map(row).collect()))
+    Ok(Json(api.control.upstreams(limit(query)?).await.into_iter().map(row).collect()))
 }

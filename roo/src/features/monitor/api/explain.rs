@@ -62,7 +62,8 @@ pub(crate) async fn explain(
         client,
     };
 
-    let (explained, reply) = api.control.explain_with_reply(&request).await;
+    let mut explained = api.control.explain(&request).await;
+    let reply = explained.reply.take();
     match &explained.explanation {
         Explanation::Forward(forwarding) => forward(&api, &rights, &asked, forwarding, &mut body).await?,
         _ if explained.refusal.is_some() => {}

@@ -140,7 +140,7 @@ async fn connectable_rules(monitor: &Monitor, outbox: &Outbox, routes: &HashMap<
 
     let connections = open.filter(is_idle).map(|rule| async move {
         let key = rule.parse().ok()?;
-        tokio::time::timeout(CONNECT_TIMEOUT, monitor.control.verify_route(&key)).await.ok()?.ok()?;
+        tokio::time::timeout(CONNECT_TIMEOUT, monitor.control.verify_route(&key, true)).await.ok()?.ok()?;
         Some(rule.to_owned())
     });
     join_all(Vec::from_iter(connections)).await.into_iter().flatten().collect()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_docker::Outage;
+use roo_docker::OutageSummary;
 use roo_kv::{CallError, NodeId, Store};
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ pub(super) struct ClusterFacts {
     pub(super) reporting_nodes: ReportingNodes,
     pub(super) rules: HashMap<Arc<str>, Vec<Seen>>,
     pub(super) ports: Vec<(String, u16, String)>,
-    pub(super) outages: Vec<(Outage, Problem)>,
+    pub(super) outages: Vec<(OutageSummary, Problem)>,
 }
 
 struct Received {

@@ -1,4 +1,4 @@
-use roo_proxy::evidence::{Rejection, Report, RequestFailure, Summary};
+use roo_proxy::evidence::{FailureSummary, Rejection, Report, RequestFailure, Summary};
 
 use super::*;
 use crate::features::discovery::docker::deployment::Deployment;
@@ -94,9 +94,22 @@ fn the_cause_says_what_was_seen() {
     assert_eq!(cause(facts), "14 of the last 100 requests failed; the last one got status 500 from the service");
 }
 
+fn succeeded(age: u64) -> Summary {
+    Summary { success_age: Some(age), response_age: Some(age), rejection: None, failures: None }
+}
+
 #[test]
 fn a_nodes_own_verdict_counts_only_without_its_report() {
-    let mut node = Recent::of_summary(Some(Summary::of_counts(Some(0), Some(RequestFailure::Status(500)))));
+    let failures = FailureSummary {
+        last: RequestFailure::Status(500),
+        in_a_row: 0,
+        ages: Vec::new(),
+        onset_age: 0,
+        has_high_share: true,
+        is_ongoing: true,
+        is_outdated: false,
+    };
+    let mut node = Recent::of_summary(Some(Summary { failures: Some(failures), ..succeeded(0) }));
     let state = |node: &Recent| decide(Facts { outcomes: Outcomes::of(node, 0), ..unvisited() }).verdict.state;
     assert_eq!(state(&node), RouteState::Failing);
 
@@ -120,7 +133,7 @@ fn only_a_newer_success_on_another_node_outdates_an_expired_ejection() {
         let mut idle = down_on(1);
         idle.recent.expired_ejection_age = ejection_age;
         let mut busy = Seen::default();
-        busy.recent.evidence.push(Summary::of_counts(Some(success_age), None));
+        busy.recent.evidence.push(succeeded(success_age));
 
         assert_eq!(Seen::of_nodes(vec![idle, busy]).down_on, expected);
     }

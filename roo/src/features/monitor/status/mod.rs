@@ -28,7 +28,7 @@ mod state;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use roo_docker::{Outage, OutageCause};
+use roo_docker::{OutageCause, OutageSummary};
 use roo_kv::Key;
 use roo_route::{HostPattern, Route, RuleKey, Scheme};
 
@@ -197,9 +197,9 @@ impl Statuses {
         all.into_iter().filter(|it| it.stage == Stage::Refused).map(|it| (&it.service, &it.problem)).collect()
     }
 
-    pub(super) fn problem_of(&self, outage: &Outage) -> Problem {
+    pub(super) fn problem_of(&self, outage: &OutageSummary) -> Problem {
         let explained = self.outages.get(&outage.service).filter(|(cause, _)| *cause == outage.cause);
-        explained.map_or_else(|| outage_problem(outage, None, outage.cause == OutageCause::Exited), |it| it.1.clone())
+        explained.map_or_else(|| outage_problem(outage, outage.cause == OutageCause::Exited), |it| it.1.clone())
     }
 
     pub(super) fn missing_quorum(&self) -> Option<Problem> {
@@ -286,7 +286,7 @@ impl Statuses {
     }
 
     /// A scaled service is expected to have no task, unless its start has failed.
-    fn outage_of(&self, service: &str) -> Option<&Outage> {
+    fn outage_of(&self, service: &str) -> Option<&OutageSummary> {
         let place = self.down.get(service).filter(|_| matches!(self.scale_state(service), None | Some("failed")))?;
         self.docker.outages.get(*place)
     }

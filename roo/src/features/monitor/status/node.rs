@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use roo_docker::Outage;
+use roo_docker::OutageSummary;
 use roo_proxy::evidence::{Millis, Report, Summary};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -36,7 +36,7 @@ pub(super) struct NodeFacts {
     /// The ports that cannot be opened: `http`, `tcp` or `udp`, the number, and the error.
     pub(super) ports: Vec<(String, u16, String)>,
     /// Those that its Docker daemon reports.
-    pub(super) outages: Vec<(Outage, Problem)>,
+    pub(super) outages: Vec<(OutageSummary, Problem)>,
     pub(super) rules: HashMap<Arc<str>, Seen>,
 }
 

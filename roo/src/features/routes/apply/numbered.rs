@@ -27,7 +27,7 @@ pub(super) fn losses(before: &Rules, after: &Rules) -> Option<Vec<EntryLoss>> {
     let (old, new) = (in_order(before)?, in_order(after)?);
     let [old_matches, new_matches] = [&old, &new].map(|rules| Vec::from_iter(rules.iter().map(|(_, it)| &it["match"])));
     let mut losses = Vec::new();
-    for ((rule, document), places) in old.iter().zip(roo_docker::successors(&old_matches, &new_matches)?) {
+    for ((rule, document), places) in old.iter().zip(roo_import::successors(&old_matches, &new_matches)?) {
         for place in places {
             match new.get(place) {
                 Some((successor, next)) => losses.extend(lost(document, next).map(|loss| {

@@ -14,8 +14,8 @@ use rustix::fs::{AtFlags, FileType, StatxFlags};
 use tokio::time::Instant;
 
 use super::{Body, Kind, Representation};
+use crate::config::machine::WorkerLimits;
 use crate::map::Map;
-use crate::net::machine::WorkerLimits;
 
 /// What an entry takes besides its path and content, roughly.
 const ENTRY_BYTES: usize = 384;

@@ -42,14 +42,14 @@ const LOCAL_FILE_SYSTEMS: [u32; 10] = [
 pub(super) struct Lookup {
     opened: OwnedFd,
     directory: Arc<Directory>,
-    roots: Arc<Vec<PathBuf>>,
+    roots: Arc<[PathBuf]>,
     is_private: Option<FileTest>,
     downloads: Option<Arc<DownloadPaths>>,
 }
 
 impl Lookup {
     pub(super) fn new(
-        roots: Arc<Vec<PathBuf>>,
+        roots: Arc<[PathBuf]>,
         directory: Arc<Directory>,
         is_private: Option<FileTest>,
         downloads: Option<Arc<DownloadPaths>>,

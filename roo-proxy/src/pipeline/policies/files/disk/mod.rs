@@ -167,7 +167,7 @@ impl Disk {
     /// The directory's path without links, if that may be another one. The request must have looked a path up before.
     pub(super) async fn real_path(&self, shared: &Shared) -> Option<PathBuf> {
         let path = self.directory.has_link.load(Ordering::Relaxed).then(|| Path::new(&self.directory.path))?;
-        let opened = open_directory(&shared.file_roots.load(), path, ResolveFlags::CACHED);
+        let opened = open_directory(&shared.config.file_roots, path, ResolveFlags::CACHED);
         match opened.ok().and_then(|opened| real_path(opened).ok()) {
             None => Box::pin(self.on_thread(shared, "", Lookup::real_path)).await.ok(),
             real => real,
@@ -268,7 +268,7 @@ impl Disk {
         is_script: bool,
         flags: OFlags,
     ) -> Result<Option<(OwnedFd, Status)>, WouldBlock> {
-        let (file, may_have_link) = match self.resolve_cached(&shared.file_roots.load(), location, is_script, flags) {
+        let (file, may_have_link) = match self.resolve_cached(&shared.config.file_roots, location, is_script, flags) {
             Ok(opened) => opened,
             Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
             Err(_) => return Err(WouldBlock),
@@ -313,7 +313,7 @@ impl Disk {
         path: impl Into<PathBuf>,
         task: fn(&Lookup, &Path) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
-        let (roots, is_private) = (shared.file_roots.load_full(), shared.is_private_file.get().copied());
+        let (roots, is_private) = (shared.config.file_roots.clone(), shared.is_private_file.get().copied());
         let (directory, path) = (self.directory.clone(), path.into());
         let downloads = self.downloads(shared).await;
         let run = blocking(move || task(&Lookup::new(roots, directory, is_private, downloads)?, &path));

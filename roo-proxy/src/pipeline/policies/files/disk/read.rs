@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::io::ReadWriteFlags;
 
+use crate::config::machine::WorkerLimits;
 use crate::files::directory::blocking;
-use crate::net::machine::WorkerLimits;
 
 thread_local! {
     /// A new buffer would have to be zeroed for each read.

@@ -71,9 +71,7 @@ fn of_instance(instance: &Instance) -> Option<TargetGroup> {
     let own = docker::version::without_image(instance).into_iter();
     let own = own.map(|(name, value)| (targets::label_name(&format!("__meta_roo_metadata_{name}")), value));
     let target = Address { host: address.host.clone(), port: port.unwrap_or(address.port) };
-    let mut group = TargetGroup::default();
-    (group.targets, group.labels) = (vec![target.to_string()], known.chain(own).collect());
-    Some(group)
+    Some(TargetGroup { targets: vec![target.to_string()], labels: known.chain(own).collect() })
 }
 
 fn of_host(host: &HostRecord, name: &str, default_port: u16) -> Option<TargetGroup> {

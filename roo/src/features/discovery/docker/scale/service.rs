@@ -245,7 +245,7 @@ impl Tracked {
             holds_group: is_held && state != Status::FAILED && !self.scale.is_updating,
             timeout,
             monitors: self.scale.monitors.clone(),
-            next_images: self.service.next_images().map(str::to_owned).collect(),
+            next_images: self.service.next_images.iter().cloned().collect(),
             reason,
             node: None,
         }
@@ -263,7 +263,7 @@ impl Tracked {
             let status = statuses.next().filter(|_| self.scale.replicas == 0 && waking_for >= VISIBLE_WITHIN)?;
             Some(format!("its container exited with status {status}; see `docker logs`"))
         };
-        self.service.outage.as_ref().map(|outage| outage.message.clone()).or_else(exited)
+        self.service.outage.as_ref().map(roo_docker::Outage::message).or_else(exited)
     }
 
     fn running(&self) -> u32 {

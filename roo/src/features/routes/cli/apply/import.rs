@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use roo_docker::{Import, ImportFiles, ImportOptions};
+use roo_import::{Import, ImportFiles, ImportOptions};
 use roo_proxy::RouteTable;
 use roo_route::{Route, RuleKey, Scheme};
 use serde_json::Value;
@@ -126,17 +126,19 @@ impl Proxy {
     }
 
     pub(crate) fn convert(self, sources: &[Source], args: &ImportArgs) -> Result<Import, Failure> {
-        let mut options = ImportOptions::default();
-        (options.hosts, options.ignored) = (args.host.clone(), args.ignore.clone());
-        options.caddy_directory = args.caddy_dir.as_ref().and_then(|path| std::path::absolute(path).ok());
+        let options = ImportOptions {
+            hosts: args.host.clone(),
+            ignored: args.ignore.clone(),
+            caddy_directory: args.caddy_dir.as_ref().and_then(|path| std::path::absolute(path).ok()),
+        };
         let converted = match (self, sources) {
             (Self::Nginx, _) => {
                 args.refuse_caddy_dir()?;
                 let sources: Vec<_> = sources.iter().map(|it| (PathBuf::from(&it.name), it.text.clone())).collect();
-                roo_docker::convert_nginx(&sources, &Disk, &options)
+                roo_import::convert_nginx(&sources, &Disk, &options)
             }
             (Self::Caddy, [source]) => caddy_json(source, &args.ignore).and_then(|config| {
-                roo_docker::convert_caddy(&config, Path::new(&source.name), &source.text, &Disk, &options)
+                roo_import::convert_caddy(&config, Path::new(&source.name), &source.text, &Disk, &options)
             }),
             (Self::Caddy, _) => Err("Caddy has one configuration; name one file, which may import others".into()),
         };

@@ -10,7 +10,8 @@ pub(crate) mod traefik;
 use std::path::PathBuf;
 
 use http::{Method, StatusCode};
-use roo_docker::{EntryPoints, Import};
+use roo_docker::EntryPoints;
+use roo_import::Import;
 
 use self::import::{ImportArgs, Proxy};
 use self::report::Report;

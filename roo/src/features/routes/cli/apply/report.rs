@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_docker::Import;
+use roo_import::Import;
 
 use crate::cli::output::{self, counted};
 use crate::input::printable;

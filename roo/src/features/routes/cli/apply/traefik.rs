@@ -12,10 +12,10 @@ use crate::input::{quote, text};
 
 const EXTENSIONS: [&str; 3] = ["yml", "yaml", "toml"];
 
-pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<roo_docker::Import, Failure> {
+pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<roo_import::Import, Failure> {
     let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
     let conversion = roo_docker::convert_traefik_files(&read(paths)?, &sources).map_err(Failure::Usage)?;
-    let mut import = roo_docker::Import::default();
+    let mut import = roo_import::Import::default();
 
     // The sites that each router, service and middleware serves.
     let mut users = BTreeMap::<String, BTreeSet<&str>>::new();
@@ -30,7 +30,7 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<ro
         }
     }
 
-    for (site, general) in roo_docker::traefik_differences(&conversion.document) {
+    for (site, general) in roo_import::traefik_differences(&conversion.document) {
         import.sites.entry(site.to_owned()).or_default().extend(general.into_iter().map(str::to_owned));
     }
     for problem in conversion.problems {

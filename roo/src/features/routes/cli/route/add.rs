@@ -117,7 +117,7 @@ impl Args {
     }
 }
 
-/// Expands `host:port` to a URL, which nodes of earlier releases also understand. The node validates the rest.
+/// Expands `host:port` to a URL. The node validates the rest.
 fn with_scheme(rule: &RuleKey, text: &str) -> String {
     if let Some(transport) = rule.transport.filter(|_| !text.contains("://")) {
         return format!("{transport}://{text}");

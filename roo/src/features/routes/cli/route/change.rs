@@ -6,8 +6,8 @@ use roo_route::{Route, RouteError, RuleKey};
 use super::document::Document;
 use super::not_found;
 use crate::cli::client::ClientArgs;
+use crate::cli::output;
 use crate::cli::prompt::Confirmation;
-use crate::cli::{output, stdio};
 use crate::error::Failure;
 use crate::features::routes::apply::model::EntryKind;
 use crate::features::routes::cli::dry_run;
@@ -25,7 +25,6 @@ pub(crate) async fn write(
     mut options: WriteOptions<'_>,
     mut confirmation: Confirmation,
 ) -> Result<(), Failure> {
-    let value = value.map(|value| Bytes::from(stdio::as_utf8(value.into())));
     let value = value.map(|value| shown::document(EntryKind::Route, &value).map_or(value, Bytes::from));
     value.as_deref().map_or(Ok(()), refuse_private_key)?;
 

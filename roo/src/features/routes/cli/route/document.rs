@@ -28,7 +28,8 @@ pub(crate) struct Document {
 impl Document {
     /// `None` if `value` is neither a route nor a JSON object. A node of a later release may accept such an object.
     pub(super) fn parse(value: &[u8]) -> Option<Self> {
-        let new = Route::parse_new(value).ok().map(|route| value::document(&route));
+        let text = input::text::decode(value).ok()?;
+        let new = Route::parse_new(text.as_bytes()).ok().map(|route| value::document(&route));
         new.or_else(|| Self::canonical(value)).map(Self::new)
     }
 

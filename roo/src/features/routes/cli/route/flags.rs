@@ -70,19 +70,7 @@ impl<const IS_ROUTE: bool> FieldFlags<IS_ROUTE> {
 
 impl<const IS_ROUTE: bool> clap::Args for FieldFlags<IS_ROUTE> {
     fn augment_args(mut command: Command) -> Command {
-        let mut taken: Vec<String> = Self::flags().map(|(_, flag)| flag.to_owned()).collect();
-        for (field, flag) in Self::flags() {
-            let mut arg = arg(field, flag);
-            // The field's other names are accepted too.
-            for name in [Some(field.path()), field.label(), field.label_alias()].into_iter().flatten() {
-                let alias = name.trim_start_matches("roo.").replace(['.', '_'], "-");
-                if !taken.contains(&alias) {
-                    taken.push(alias.clone());
-                    arg = arg.alias(&*alias.leak());
-                }
-            }
-            command = command.arg(arg);
-        }
+        command = command.args(Self::flags().map(|(field, flag)| arg(field, flag)));
         let set = Arg::new(SET).long(SET).value_name("FIELD=VALUE").value_parser(assignment).action(ArgAction::Append);
         let help = "Set any field of the document by its dotted name, to JSON or text; may be repeated";
         AuthFlags::augment_args(command).arg(set.help(help).help_heading("Other settings"))

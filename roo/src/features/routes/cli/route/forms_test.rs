@@ -171,7 +171,7 @@ fn flags_are_read_as_people_type_them() {
         ("--compress=true --sticky=yes --hsts=off", json!({ "compress": true, "sticky": true, "hsts": false })),
         ("--hsts=0 --maintenance=soon", json!({ "hsts": { "max_age": "0" }, "maintenance": { "message": "soon" } })),
         ("--set a=1.10 --set b=10", json!({ "a": "1.10", "b": 10 })),
-        ("--limit 1/s --allow-clients ::1", json!({ "rate_limit": { "rate": "1/s" }, "allow_clients": ["::1"] })),
+        ("--rate-limit 1/s --allow-client ::1", json!({ "rate_limit": { "rate": "1/s" }, "allow_clients": ["::1"] })),
         ("--rate-burst 5", json!("--rate-burst needs --rate-limit")),
     ] {
         let words = ["add", "a.example", "a:1"].into_iter().chain(flags.split(' '));

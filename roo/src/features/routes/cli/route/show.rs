@@ -16,7 +16,7 @@ use crate::features::routes::cli::entry;
 use crate::features::routes::model::{self as routes, RouteDetails};
 use crate::store::keys::{self, ROUTE_PREFIX};
 
-/// With `order`, the rows have their status, except from nodes of 0.6.0 and earlier.
+/// With `order`, the rows have their status.
 async fn find(client: &ClientArgs, search: &str) -> Result<Response<Vec<routes::Route>>, Failure> {
     client.get(&format!("/roo/v1/routes?order=rule&search={}", escape(search))).await
 }
@@ -29,14 +29,12 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
 
     let mut rows = Vec::new();
     for (route, json) in routes.body.iter().zip(routes.json.as_array_mut().into_iter().flatten()) {
-        // Nodes of earlier releases name only the origin.
-        let rule = if route.rule.is_empty() { &route.origin } else { &route.rule };
+        let rule = &route.rule;
         let value = stored.get(&format!("{ROUTE_PREFIX}{rule}")).filter(|_| route.to.is_some());
         let document = value.and_then(|value| Document::parse(&entry::decoded(value))).unwrap_or_default();
         let protections = protections(&document, route);
 
         // What `--json` adds to the node's response.
-        json["rule"] = json!(rule);
         if !protections.is_empty() {
             json["protection"] = json!(protections);
         }
@@ -75,10 +73,13 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
 
     let (status, served) =
         client.request(Method::GET, &format!("/roo/v1/routes/{}", escape(&rule.to_string())), Bytes::new()).await?;
-    // Nodes of earlier releases lack this endpoint.
     let summary = match status.status {
         StatusCode::OK => client::parse::<RouteDetails>(&served)?.summary,
-        _ => routes::Route { error: Route::parse(&value).err().map(|it| it.to_string()), ..Default::default() },
+        // The route was written just now, and the node has not loaded it yet.
+        StatusCode::NOT_FOUND => {
+            routes::Route { error: Route::parse(&value).err().map(|it| it.to_string()), ..Default::default() }
+        }
+        status => return Err(cause::refusal(status, &served)),
     };
     let protections = protections(&document, &summary);
     let routes::Route { paused, error, inherited, .. } = summary;

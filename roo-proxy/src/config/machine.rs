@@ -1,7 +1,7 @@
 //! Derives the limits of a node from the resources of its machine, and divides them among the workers.
 //!
 //! Memory that grows with the workers is in [`WorkerLimits`]. Memory that grows with open responses is either a compressor,
-//! or charged to the [budget](super::budget).
+//! or charged to the [budget](crate::net::budget).
 //!
 //! There is also at most one worker per 256 descriptors, and per 8 processes above 48. The threads for files and
 //! passwords share the process limit, or one thread per MiB if that is less, minus 48. Compressors get a sixteenth of the

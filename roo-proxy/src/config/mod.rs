@@ -1,5 +1,8 @@
 //! What a proxy is started with. Every bound has its default here.
 
+pub(crate) mod address_mask;
+pub(crate) mod machine;
+
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -11,6 +14,8 @@ use roo_route::HostName;
 use roo_route::fields::default_duration;
 use roo_route::policy::Cors;
 
+use self::address_mask::AddressMask;
+use self::machine::Machine;
 use crate::message::trace::TraceContext;
 
 /// Settings of one proxy, fixed from start to end.
@@ -57,6 +62,18 @@ pub struct Config {
     pub default_cors: Option<Cors>,
     /// Requests per day and client address, over all routes. Default no limit.
     pub daily_limit: Option<NonZeroU32>,
+    /// The resources that compressors, caches, pools and threads must fit. Default no limits.
+    pub machine: Machine,
+    /// The bytes that transfers that wait for a slow peer may hold together, socket buffers included. Near the limit,
+    /// transfers that have stopped are closed, and new large transfers wait. Default no limit.
+    pub memory_budget: usize,
+    /// The memory of the response cache. Default 256 MiB.
+    pub cache_bytes: u64,
+    /// The directories below which `file:` destinations may be. Default none.
+    pub file_roots: Arc<[PathBuf]>,
+    /// Shortens the addresses of clients, and of the proxies that they come through, in spans and in the access log.
+    /// Default none.
+    pub address_mask: Option<AddressMask>,
 }
 
 impl Default for Config {
@@ -78,6 +95,11 @@ impl Default for Config {
             trace_context: TraceContext::default(),
             default_cors: None,
             daily_limit: None,
+            machine: Machine::default(),
+            memory_budget: usize::MAX,
+            cache_bytes: 256 << 20,
+            file_roots: Arc::default(),
+            address_mask: None,
         }
     }
 }
