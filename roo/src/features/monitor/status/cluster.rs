@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roo_docker::Outage;
+use roo_docker::OutageSummary;
 use roo_kv::{CallError, NodeId, Store};
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ pub(super) struct ClusterFacts {
     pub(super) reporting_nodes: ReportingNodes,
     pub(super) rules: HashMap<Arc<str>, Vec<Seen>>,
     pub(super) ports: Vec<(String, u16, String)>,
-    pub(super) outages: Vec<(Outage, Problem)>,
+    pub(super) outages: Vec<(OutageSummary, Problem)>,
 }
 
 struct Received {

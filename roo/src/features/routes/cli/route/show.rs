@@ -101,10 +101,13 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
 
     let (status, served) =
         client.request(Method::GET, &format!("/roo/v1/routes/{}", escape(&rule.to_string())), Bytes::new()).await?;
-    // Nodes of earlier releases lack this endpoint.
     let summary = match status.status {
         StatusCode::OK => client::parse::<RouteDetails>(&served)?.summary,
-        _ => routes::Route { error: Route::parse(&value).err().map(|it| it.to_string()), ..Default::default() },
+        // The route was written just now, and the node has not loaded it yet.
+        StatusCode::NOT_FOUND => {
+            routes::Route { error: Route::parse(&value).err().map(|it| it.to_string()), ..Default::default() }
+        }
+        status => return Err(cause::refusal(status, &served)),
     };
     let protections = protections(&document, &summary);
     let routes::Route { paused, error, inherited, .. } = summary;
