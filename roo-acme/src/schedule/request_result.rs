@@ -31,7 +31,7 @@ impl Attempts {
 
         match &self.request {
             Some(result) => result.is_final.then(|| result.errors.join("; ")),
-            // A node of an older release has made the attempt.
+            // An earlier release has stored the attempt.
             None => Some(self.last_error.clone()),
         }
     }

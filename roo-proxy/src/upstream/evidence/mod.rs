@@ -39,8 +39,6 @@ pub use self::share::{Minute, Share};
 /// A duration, or a time on the route's clock. The time 0 means never.
 pub type Millis = u64;
 
-/// So many failures in a row make a route `failing` on a node of 0.8.0.
-pub const FAILURES_IN_A_ROW: usize = 3;
 /// While nothing fails, the time of one success in this interval is recorded. The others are only counted.
 const SUCCESS_INTERVAL: Millis = 10;
 

@@ -17,19 +17,19 @@ pub struct Summary {
     pub failures: Option<FailureSummary>,
 }
 
-/// Says that the [`Report`]s of all nodes are needed. Nodes of 0.8.0 have no reports, and decide by these fields.
+/// Says that the [`Report`]s of all nodes are needed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FailureSummary {
     pub last: RequestFailure,
-    /// The failures since this node's last response. Only nodes of 0.8.0 count more than one.
+    /// 1 if this node's last request has failed, and otherwise 0.
     pub in_a_row: u64,
-    /// Of the newest of those.
+    /// The age of that failure.
     pub ages: Vec<Millis>,
-    /// Zero, except from nodes of 0.8.0.
+    /// Always zero. It holds a place in a positional message.
     pub onset_age: Millis,
     /// Whether the route is `failing` by this node's requests and checks alone.
     pub has_high_share: bool,
-    /// True, except from nodes of 0.8.0.
+    /// Always true, since 0.11.0 reads it.
     pub is_ongoing: bool,
     /// Whether an instance was replaced or has come back since the last failure.
     pub is_outdated: bool,

@@ -1,6 +1,6 @@
 //! Adds up the requests and checks that all nodes have seen for a route. Pure.
 
-use roo_proxy::evidence::{FAILURES_IN_A_ROW, FailureSummary, Millis, Rejection, RequestFailure, Share};
+use roo_proxy::evidence::{FailureSummary, Millis, Rejection, RequestFailure, Share};
 
 use super::node::Recent;
 
@@ -51,22 +51,19 @@ impl Outcomes {
                 age: checks.age,
             }),
             has_root_worked: reports.iter().any(|report| report.has_root_worked),
-            failing_without_report: failures().find(|node| is_failing(node, response_age)).map(|node| node.last),
+            failing_without_report: failures().find(|node| is_failing(node)).map(|node| node.last),
             has_outdated_errors: failures().any(|node| has_outdated_errors(node, response_age)),
         }
     }
 }
 
-/// By the node's own verdict. `response_age` is that of the last response on any node.
-fn is_failing(node: &FailureSummary, response_age: Millis) -> bool {
-    let has_enough_in_a_row = failures_since(node, response_age) >= FAILURES_IN_A_ROW;
-    !node.is_outdated && (has_enough_in_a_row || node.has_high_share && node.is_ongoing)
+/// By the node's own verdict.
+fn is_failing(node: &FailureSummary) -> bool {
+    node.has_high_share && !node.is_outdated
 }
 
+/// `response_age` is that of the last response on any node.
 fn has_outdated_errors(node: &FailureSummary, response_age: Millis) -> bool {
-    node.is_outdated && matches!(node.last, RequestFailure::Status(_)) && failures_since(node, response_age) > 0
-}
-
-fn failures_since(node: &FailureSummary, response_age: Millis) -> usize {
-    node.ages.iter().filter(|age| **age <= response_age).count()
+    let has_failed_last = node.ages.iter().any(|age| *age <= response_age);
+    node.is_outdated && matches!(node.last, RequestFailure::Status(_)) && has_failed_last
 }
