@@ -1,5 +1,7 @@
 //! One process taking over from another: nobody is refused, nothing is lost.
 
+mod systemd;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -12,7 +12,33 @@ install_package() {
 
 configure() { printf '%s\n' "$@" >>/etc/default/roo; }
 extend_unit() { printf '%s\n' '[Service]' "$2" | systemctl edit --stdin --drop-in "$1" roo; }
-runs_the_installed_binary() { [ "/proc/$(systemctl show --property MainPID --value roo)/exe" -ef /usr/bin/roo ]; }
+main_process() { systemctl show --property MainPID --value roo; }
+runs_the_installed_binary() { [ "/proc/$(main_process)/exe" -ef /usr/bin/roo ]; }
+
+# refuses_to_reload SETTING REASON
+refuses_to_reload() {
+  local process
+  process=$(main_process)
+  configure "$1"
+  prints 'failed' systemctl reload roo
+  eventually prints "$2" log_of_package
+  [ "$(main_process)" = "$process" ]
+  sed -i '$d' /etc/default/roo
+}
+
+# drains_at_a_restart_after COMMAND...: the download runs in the process that COMMAND replaces.
+drains_at_a_restart_after() {
+  local download
+  rm -f download
+  get --max-time 60 --no-buffer --output download https://shop.example/slow.php &
+  download=$!
+  eventually test -s download
+  "$@"
+  systemctl restart roo
+  wait "$download"
+  prints '^done$' cat download
+  serves_the_proxied_site
+}
 
 test_package() {
   local visitor serial backup
@@ -31,6 +57,24 @@ test_package() {
   eventually runs_the_installed_binary
   touch upgraded
   wait "$visitor"
+
+  echo "a reload applies a setting, or says why not"
+  configure ROO_ACCESS_LOG=/var/log/roo/access.log ROO_ACCESS_LOG_MASK=24,48
+  systemctl reload roo
+  get --output /dev/null https://shop.example/
+  eventually prints '"client":"10.99.0.0"' cat /var/log/roo/access.log
+  refuses_to_reload ROO_WORKERS=many 'not applied: ROO_WORKERS'
+  refuses_to_reload ROO_HTTP=:81 'only a restart can change --http'
+
+  echo "the access log is rotated"
+  logrotate --force /etc/logrotate.d/roo
+  eventually test -f /var/log/roo/access.log
+  test -s /var/log/roo/access.log.1
+
+  echo "a stop drains, also after a handover"
+  echo '<?php @ob_end_flush(); echo "started\n"; flush(); sleep(10); echo "done\n";' >/srv/site/slow.php
+  drains_at_a_restart_after systemctl reload roo
+  drains_at_a_restart_after roo upgrade
 
   echo "another user cannot read the secret, and is told the fix"
   prints 'with sudo' runuser -u nobody -- roo token

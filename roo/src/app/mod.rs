@@ -14,19 +14,20 @@ use crate::config::{Config, Mode, Process, listen_address, machine};
 use crate::error::Failure;
 use crate::process::upgrade::{Named, Taker, reexec};
 use crate::process::{daemon, output, signals, socket_activation};
-use node::{Before, Next, Node};
+use node::{Before, Next, Node, Reloads};
 
 /// `roo run`: runs a node until a signal, or until it can't go on.
 pub(crate) fn run(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
     let config = resolve(Mode::Run, flags)?;
     let taker = Taker::begin()?;
     daemon::run(runtime()?, "info", config.stop_delay.saturating_add(config.drain_timeout), async |stop| {
+        let reloads = Some(Reloads::listen(flags, &config));
         let before = match taker.map(Taker::split).transpose()? {
-            Some((handed, waiting)) => Before { handed, waiting: Some(waiting) },
+            Some((handed, waiting)) => Before { handed, waiting: Some(waiting), reloads },
             None => {
                 // A node that restarts by itself must not stop for an edit of the file.
                 let first_start = || check_route_file(&config).and_then(|()| socket_activation::handed());
-                Before { handed: reexec::take()?.map_or_else(first_start, Ok)?, waiting: None }
+                Before { handed: reexec::take()?.map_or_else(first_start, Ok)?, waiting: None, reloads }
             }
         };
         let api_scheme = if config.api_tls { "https" } else { "http" };

@@ -9,6 +9,7 @@ mod level;
 mod member_listeners;
 mod proxy;
 mod rate_usage;
+mod reload;
 mod secret_check;
 mod start;
 mod trust;
@@ -29,6 +30,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::closed_ports::ClosedPorts;
+pub(super) use self::reload::Reloads;
+use self::upgrade::Requester;
 use crate::config::Mode;
 use crate::context::Tasks;
 use crate::error::Failure;
@@ -83,6 +86,8 @@ pub(super) struct Node {
     /// The sockets of API, Raft and DNS once more.
     copies: Vec<Named>,
     upgrades: mpsc::Receiver<Request>,
+    /// `None` in `roo dev`.
+    reloads: Option<Reloads>,
 }
 
 impl Node {
@@ -138,27 +143,26 @@ impl Node {
                 Some(()) = OptionFuture::from(self.proxy.as_ref().map(Proxy::failed)) => break Err("a proxy thread has died".to_owned()),
                 // The tasks end with a store that waits for a repair.
                 reason = essential::failed(), if has_store => break Err(reason),
-                () = by_signal.asked() => None,
-                Some(request) = self.upgrades.recv() => Some(request),
+                () = by_signal.asked() => Requester::Signal,
+                Some(request) = self.upgrades.recv() => Requester::Api(request),
+                Some(Some(reload)) = OptionFuture::from(self.reloads.as_mut().map(|it| it.requests.recv())) => Requester::Reload(reload),
             };
             let begun = if has_store {
                 tokio::select! {
-                    begun = self.begin_upgrade() => begun,
+                    begun = self.begin_upgrade(asked_by.environment()) => begun,
                     () = stop.asked() => break Ok(()),
                 }
             } else {
                 Err("the store has stopped, and a new process could not open it either; repair the disk first"
                     .to_owned())
             };
-            let answer = begun.as_ref().map(|giver| giver.version.clone()).map_err(Clone::clone);
-            // Who asked may be gone.
-            let _ = asked_by.map(|request| request.send(answer));
             match begun {
                 Ok(giver) => {
                     let drain = self.upgrade_drain_timeout;
-                    return self.hand_over(giver, stop, drain).await;
+                    let reload = asked_by.accept(&giver.version);
+                    return self.hand_over(giver, reload, stop, drain).await;
                 }
-                Err(reason) => tracing::error!(reason, "the upgrade failed; this process keeps running"),
+                Err(reason) => asked_by.refuse(reason).await,
             }
         };
         let mut sockets = None;
@@ -247,6 +251,7 @@ impl Node {
 pub(super) struct Before {
     pub(super) handed: Handed,
     pub(super) waiting: Option<Waiting>,
+    pub(super) reloads: Option<Reloads>,
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ mod outgoing;
 mod package;
 mod reader;
 pub(crate) mod reference;
+pub(crate) mod reload;
 mod secret;
 mod setting;
 mod source;

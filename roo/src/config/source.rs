@@ -104,12 +104,7 @@ impl Surroundings for Process {
     }
 
     fn roo_names(&self) -> Vec<String> {
-        // The first name in an `--env-file` may carry the file's byte order mark.
-        let is_ours = |name: &String| {
-            let start = name.trim_start_matches('\u{feff}').get(..4).unwrap_or_default();
-            start.eq_ignore_ascii_case("ROO_") || start.eq_ignore_ascii_case("ROO-")
-        };
-        std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(is_ours).collect()
+        std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(|name| is_roo_name(name)).collect()
     }
 
     fn read(&self, path: &Path) -> io::Result<Option<String>> {
@@ -127,6 +122,12 @@ impl Surroundings for Process {
     fn is_unreadable(&self, name: &str) -> bool {
         std::env::var_os(name).is_some_and(|value| value.to_str().is_none())
     }
+}
+
+/// The first name in an `--env-file` may carry the file's byte order mark.
+pub(super) fn is_roo_name(name: &str) -> bool {
+    let start = name.trim_start_matches('\u{feff}').get(..4).unwrap_or_default();
+    start.eq_ignore_ascii_case("ROO_") || start.eq_ignore_ascii_case("ROO-")
 }
 
 /// All places where a value may stand, in order of precedence.

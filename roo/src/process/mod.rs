@@ -12,4 +12,5 @@ pub(crate) mod profile;
 pub(crate) mod sd_notify;
 pub(crate) mod signals;
 pub(crate) mod socket_activation;
+pub(crate) mod systemd;
 pub(crate) mod upgrade;

@@ -9,7 +9,7 @@ use std::panic;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::cli::client::{self, ClientArgs, WithClient};
 use crate::cli::output;
@@ -26,6 +26,7 @@ use crate::features::kv::cli::{kv, lease, txn};
 use crate::features::monitor::cli::{connections, doctor, explain, notify, requests, traffic};
 use crate::features::routes::cli::{apply, policy, route};
 use crate::features::sites::cli as site;
+use crate::process::systemd;
 use flags::Flags;
 
 /// A Raft-clustered HTTPS reverse proxy with ACME, for Docker Swarm and beyond.
@@ -127,6 +128,18 @@ enum Command {
     /// Write a man page for every command
     #[command(hide = true)]
     Man(usage::manual::Args),
+    /// Reload or stop the node in MAINPID, for ExecReload and ExecStop of a systemd unit
+    #[command(hide = true)]
+    Systemd {
+        /// The unit's command
+        action: UnitAction,
+    },
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum UnitAction {
+    Reload,
+    Stop,
 }
 
 /// Top-level commands by task, in the order of the help.
@@ -207,6 +220,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Check(args) => check::run(&args),
         Command::Completion(args) => completion::run(&args),
         Command::Man(args) => usage::manual::run(&args),
+        Command::Systemd { action: UnitAction::Reload } => systemd::reload::run(),
+        Command::Systemd { action: UnitAction::Stop } => systemd::stop::run(),
         Command::Api(args) => client::block_on(api::run(&args.client, &args.command)),
         Command::Session(args) => client::block_on(session::run(&args.client, &args.command)),
         Command::Token(args) => token::run(&args),

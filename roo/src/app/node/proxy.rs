@@ -74,7 +74,7 @@ pub(super) async fn reopen_on_signal(mut signals: Reopen, control: Control, shut
         let has_log = control.reopen_access_log();
         if signal == ReopenSignal::Hangup {
             tracing::info!(
-                "SIGHUP only reopens the access log: routes need no reload, and changed settings need a restart"
+                "SIGHUP only reopens the access log: routes need no reload, and changed settings need `systemctl reload roo` or a restart"
             );
         } else if !has_log {
             tracing::warn!("SIGUSR1 reopens the access log, but this node has none; set --access-log");

@@ -43,7 +43,7 @@ impl Node {
     /// # Errors
     /// Says which port, flag or file is in the way.
     pub(in crate::app) async fn start(mut config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
-        let Before { mut handed, mut waiting } = before;
+        let Before { mut handed, mut waiting, reloads } = before;
         let (metrics, reopen) = prepare_process(&config, mode).await?;
 
         let stream_sockets = std::mem::take(&mut handed.streams);
@@ -110,6 +110,7 @@ impl Node {
             tasks,
             copies: bound.copies,
             upgrades: upgrade_requests,
+            reloads,
         })
     }
 }

@@ -11,6 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::wire::{self, unexpected};
 use super::{KEPT_VARIABLE, Named, READY_TIMEOUT, STEP_TIMEOUT, VARIABLE, sockets};
+use crate::process::systemd::reload::Environment;
 
 /// The next process, which has the sockets and waits for the store. Dropping this ends it.
 pub(crate) struct Giver {
@@ -27,14 +28,21 @@ pub(crate) fn running_program() -> OsString {
 
 impl Giver {
     /// Starts `program` under the name and with the arguments of this process and gives it the sockets. Blocks.
+    /// Without `environment`, the program inherits that of this process.
     ///
     /// # Errors
     /// What went wrong, in a sentence. The program is ended, and nothing has changed.
-    pub(crate) fn start(program: &OsStr, sockets: &[Named]) -> Result<Self, String> {
+    pub(crate) fn start(program: &OsStr, sockets: &[Named], environment: Option<Environment>) -> Result<Self, String> {
         let (stream, theirs) =
             UnixStream::pair().map_err(|error| format!("cannot create a socket for the new process: {error}"))?;
+
+        let mut command = Command::new(program);
+        if let Some(environment) = environment {
+            command.env_clear().envs(environment);
+        }
+
         let mut arguments = std::env::args_os();
-        let child = Command::new(program)
+        let child = command
             .arg0(arguments.next().unwrap_or_else(|| "roo".into()))
             .args(arguments)
             .env(VARIABLE, "1")
@@ -42,6 +50,9 @@ impl Giver {
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .spawn()
             .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
+        // It holds the other end of the socket, which must close when the new process exits.
+        drop(command);
+
         let mut giver = Self { child: Some(child), stream, version: String::new() };
         match giver.give(sockets) {
             Ok(version) => {

@@ -27,5 +27,6 @@ const EXAMPLES: &[Examples] = &[
     ("demo", &["roo demo --listen 127.0.0.1:9002"]),
     ("completion", &["roo completion bash > /etc/bash_completion.d/roo"]),
     ("version", &["roo version"]),
+    ("systemd", &["roo systemd reload"]),
     ("man", &["roo man /usr/local/share/man/man1", "roo man --markdown > cli.md"]),
 ];
