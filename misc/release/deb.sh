@@ -27,6 +27,7 @@ roo=$root/usr/bin/roo
 chmod 755 "$roo"
 install -D -m 644 "$here/misc/deb/roo.service" "$root/lib/systemd/system/roo.service"
 install -D -m 644 "$here/misc/deb/roo-agent.service" "$root/lib/systemd/system/roo-agent.service"
+install -D -m 644 "$here/misc/deb/logrotate" "$root/etc/logrotate.d/roo"
 install -D -m 644 -t "$share/roo" "$here"/misc/{haproxy.cfg,keepalived.conf}
 # Under these names the binary behaves as the programs of Lobby.
 ln -s roo "$root/usr/bin/lobbyd"
@@ -53,7 +54,7 @@ architecture=$(dpkg --print-architecture)
 glibc=$(objdump -p "$roo" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)
 
 install -m 755 "$here"/misc/deb/{postinst,prerm} "$root/DEBIAN"
-printf '%s\n' /etc/default/roo /etc/default/roo-agent >"$root/DEBIAN/conffiles"
+printf '%s\n' /etc/default/roo /etc/default/roo-agent /etc/logrotate.d/roo >"$root/DEBIAN/conffiles"
 cat >"$root/DEBIAN/control" <<END
 Package: roo
 Version: $version${stamp:++git$stamp}
@@ -61,6 +62,7 @@ Architecture: $architecture
 Maintainer: ${DEBFULLNAME:-The Roo authors} <${DEBEMAIL:-root@localhost}>
 Installed-Size: $(du -sk "$root" | cut -f 1)
 Depends: libc6 (>= $glibc), libgcc-s1, ca-certificates, adduser
+Recommends: logrotate
 Section: httpd
 Priority: optional
 Description: Raft-clustered HTTPS reverse proxy with ACME

@@ -13,7 +13,7 @@ settings=$(mktemp)
 trap 'rm -f "$settings"' EXIT
 apt-config dump --no-empty Acquire | grep -vE '^Acquire::(IndexTargets|Changelogs)' >"$settings"
 nice mmdebstrap --variant=essential --aptopt="$settings" --dpkgopt=force-unsafe-io \
-  --include=systemd,dbus,adduser,binutils,ca-certificates,curl,iproute2,iptables,php-fpm,pebble,docker.io,docker-cli,docker-compose \
+  --include=systemd,dbus,adduser,binutils,ca-certificates,curl,iproute2,iptables,logrotate,php-fpm,pebble,docker.io,docker-cli,docker-compose \
   unstable "$root.partial"
 rm -f "$root.partial/etc/apt/apt.conf.d/99mmdebstrap"
 mv "$root.partial" "$root"
