@@ -84,6 +84,7 @@ services:
       ROO_API: "${ROO_API:-:6299}"
       ROO_RAFT: "${ROO_RAFT:-:6300}"
       ROO_SERVICE: "{{.Service.Name}}"
+      ROO_MACHINE_NAME: "{{.Node.Hostname}}" # the default of ROO_HOSTNAME; a node's identity is in its volume
       ROO_RESOLVER: "${ROO_RESOLVER:-127.0.0.11}"
       ROO_SWARM: "${ROO_SWARM:-true}"
 

@@ -456,3 +456,22 @@ async fn a_stop_behind_an_upgrade_drains_as_any_other() -> Result<()> {
     }
     running.replaced().await
 }
+
+#[tokio::test]
+async fn a_node_that_gets_its_machines_name_keeps_its_id() -> Result<()> {
+    let context = Context::new();
+    let start = Start::new(&context, "node");
+    let mut node = start.spawn().await?;
+    node.ready().await?;
+    let before = node.api.get("/roo/v1/nodes").await?.json()?;
+    node.stop().await?;
+
+    let node = start.clone().environment("ROO_MACHINE_NAME", "edge-1").spawn().await?;
+    node.ready().await?;
+    until("the node has the name", async || {
+        let after = node.api.get("/roo/v1/nodes").await?.json()?;
+        ensure!(after[0]["name"] == "edge-1" && after[0]["id"] == before[0]["id"], "{before} {after}");
+        Ok(())
+    })
+    .await
+}

@@ -69,6 +69,14 @@ fn total(text: &str) -> Option<u64> {
     Some(line.trim().strip_suffix("kB")?.trim_end().parse::<u64>().ok()? << 10)
 }
 
+/// Set by the stack file, since the kernel's host name in a container is the container's ID.
+pub(super) const NAME_VARIABLE: &str = "ROO_MACHINE_NAME";
+
+/// The default of `--hostname`.
+pub(crate) fn name() -> String {
+    std::env::var(NAME_VARIABLE).unwrap_or_else(|_| rustix::system::uname().nodename().to_string_lossy().into_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,6 +18,7 @@ const OTHER_NAMES: &[&str] = &[
     "ROO_PUBLISH_ADDRESS",
     "ROO_PUBLISH_HTTP",
     super::PUBLISHED_HTTPS,
+    super::machine::NAME_VARIABLE,
     "ROO_BIN",
     "ROO_HANDOVER",
 ];

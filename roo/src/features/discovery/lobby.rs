@@ -67,9 +67,9 @@ fn read_text(path: &Path, bytes_max: usize) -> Result<Option<String>, String> {
     }
 }
 
-/// The kernel's host name. Characters that a host name cannot have become `-`.
+/// Characters that a host name cannot have become `-`.
 fn machine_name() -> Result<HostName, Failure> {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let name = crate::config::machine::name();
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-._".contains(c), "-");
     let name = if name.is_empty() { "localhost" } else { &name };
     name.parse().map_err(|error| Failure::Usage(format!("{error}; set --hostname")))

@@ -46,6 +46,7 @@ use super::Feature;
 use crate::api::Api;
 use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
+use crate::config::machine;
 use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::features::certs::Certs;
@@ -92,9 +93,8 @@ impl Monitor {
         metrics: &Metrics,
         listeners: &[(&'static str, SocketAddr)],
     ) -> Arc<Self> {
-        let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
         let monitor = Arc::new(Self {
-            name: context.config.discovery.lobby.hostname.as_ref().map_or_else(machine, ToString::to_string),
+            name: context.config.discovery.lobby.hostname.as_ref().map_or_else(machine::name, ToString::to_string),
             identities: Mutex::default(),
             dashboard_rule: context.config.dashboard_host.as_ref().map(|host| format!("{host}:https")),
             webhook: context.config.notify.as_ref().map(|config| Arc::new(notify::Webhook::new(config))),
