@@ -5,5 +5,5 @@ mod precompress;
 pub(crate) mod site;
 pub(crate) mod walk;
 
-pub use precompress::precompress;
+pub use precompress::{is_precompressed, precompress};
 pub use site::{Content, Site, SiteFile, Sites};

@@ -202,3 +202,55 @@ async fn tokens_limits_and_bad_input() -> Result<()> {
     ensure!(get(&node, "/a.bin").await?.status == 200);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_file_keeps_its_variants_unless_the_previous_version_is_discarded() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let page = "page ".repeat(200);
+    let files = directory(&context, "site", &[("index.html", page.as_bytes())])?;
+    let token = roo(&node, "token add ci --site docs", 0, &[]).await?;
+
+    // No compressor writes this variant, so it stays only if the file is not compressed again.
+    let blob = |text: &str| json!({"size": text.len(), "chunks": [sha256(text.as_bytes())]});
+    for text in [page.as_str(), "variant"] {
+        put(&node, &format!("docs/chunks/{}", sha256(text.as_bytes())), text.to_owned(), 200).await?;
+    }
+    let stored = json!({"files": {"index.html": {"identity": blob(&page), "br": blob("variant")}}});
+    put(&node, "docs", stored.to_string(), 200).await?;
+
+    let line = format!("site publish docs {files} --token {}", token.trim());
+    until("the token is accepted", async || roo(&node, &line, 0, &["is unchanged"]).await).await?;
+    roo(&node, &format!("{line} --discard-previous"), 0, &["published site docs"]).await?;
+    ensure!(!stored_keys(&node).await?.contains(&sha256(b"variant")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_site_over_the_limit_is_refused_before_it_is_compressed() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").args(["--site-bytes", "1MB"])).await?;
+    let other = directory(&context, "other", &[("a.bin", &noise(1, 600_000))])?;
+    roo(&node, &format!("site publish shop {other}"), 0, &[]).await?;
+
+    // The variants of this text would add over 600,000 bytes to the sum in the message.
+    let text: Vec<u8> = noise(2, 600_000).iter().map(|byte| b'a' + byte % 16).collect();
+    let files = directory(&context, "site", &[("a.txt", &text)])?;
+    roo(&node, &format!("site publish docs {files}"), 1, &["all sites would take 120"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_site_of_10_000_text_files_is_published() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let page = "page ".repeat(200);
+    let one = directory(&context, "one", &[("index.html", page.as_bytes())])?;
+    roo(&node, &format!("site publish docs {one}"), 0, &[]).await?;
+
+    let paths: Vec<String> = (0..10_000).map(|number| format!("{number:075}.html")).collect();
+    let files: Vec<(&str, &[u8])> = paths.iter().map(|path| (path.as_str(), page.as_bytes())).collect();
+    let all = directory(&context, "all", &files)?;
+    roo(&node, &format!("site publish docs {all}"), 0, &["published site docs", "uploaded 0 B"]).await?;
+    roo(&node, "route add docs.test:http site:docs", 0, &[]).await?;
+    expect(&node, &format!("/{}", paths[9_999]), 200, "page").await.map(drop)
+}

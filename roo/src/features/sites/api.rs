@@ -12,7 +12,7 @@ use crate::api::methods::{get, post, put};
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, query};
 use crate::context::Context;
 use crate::features::routes::RouteCache;
-use crate::features::sites::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
+use crate::features::sites::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX, MANIFEST_VALUES_MAX};
 use crate::features::sites::model::{Manifest, Site, SiteList, SitePublished, SiteVersion};
 use crate::features::sites::{SiteError, SiteStore};
 use crate::input::json;
@@ -81,7 +81,8 @@ async fn publish(
     let Path(name) = path?;
     let name = writable(&rights, &name)?;
     let Query(query) = query?;
-    let manifest: Manifest = json::parse(&body).map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
+    let manifest: Manifest = json::parse_large(&body, MANIFEST_VALUES_MAX)
+        .map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
     api.check_put(keys::SITE_PREFIX)?;
     let published = api.sites.publish(&name, &manifest, rights.name(), !query.discard_previous).await?;
     Ok((if published.missing.is_empty() { StatusCode::OK } else { StatusCode::ACCEPTED }, Json(published)))

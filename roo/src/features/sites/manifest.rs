@@ -9,8 +9,11 @@ use crate::input::quote;
 /// Small, so that a route's write never waits long behind one.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
 
-/// It is written in one transaction. Enough for about 10,000 files.
-pub(crate) const MANIFEST_BYTES_MAX: usize = 3 << 20;
+/// It is written in one transaction, which holds 4 MiB. Enough for 10,000 text files with paths of 80 bytes.
+pub(crate) const MANIFEST_BYTES_MAX: usize = 15 * CHUNK_BYTES;
+
+/// The most JSON keys and values. A text file takes 23 of them, and over 300 bytes.
+pub(super) const MANIFEST_VALUES_MAX: usize = 400_000;
 
 /// The coding of a file itself.
 pub(crate) const IDENTITY: &str = "identity";
@@ -18,6 +21,10 @@ const CODINGS: [&str; 4] = [IDENTITY, "br", "gzip", "zstd"];
 
 pub(crate) fn hash(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(super) fn is_hash(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 impl Blob {
@@ -32,9 +39,7 @@ impl Blob {
     }
 
     fn is_valid(&self) -> bool {
-        let is_hash =
-            |hash: &String| hash.len() == 64 && hash.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
-        self.chunks.len() == self.size.div_ceil(CHUNK_BYTES) && self.chunks.iter().all(is_hash)
+        self.chunks.len() == self.size.div_ceil(CHUNK_BYTES) && self.chunks.iter().all(|hash| is_hash(hash))
     }
 }
 

@@ -3,7 +3,7 @@
 //! A file is stored in chunks, each under its hash. A manifest lists the files of one version, and is stored in chunks too. A site's
 //! record names the manifests of its current and its previous version, so one write switches the whole site.
 //!
-//! 1. `roo site publish` compresses the files, and uploads the chunks that the store lacks.
+//! 1. `roo site publish` compresses the files that the current version lacks, and uploads the chunks that the store lacks.
 //! 2. One transaction writes the manifest and the record (`write`).
 //! 3. Each node's watch builds a `Site` from the store's own buffers, and swaps it in.
 //! 4. The proxy's policy `files` answers from the `Site` in place of an upstream. A large body is a `StreamedBody`.

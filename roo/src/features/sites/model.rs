@@ -17,7 +17,7 @@ pub(crate) struct Manifest {
 }
 
 /// A file in one content coding.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "SiteBlob")]
 pub(crate) struct Blob {

@@ -1,6 +1,7 @@
 //! `roo site publish|ls|rollback|rm`.
 
 mod archive;
+mod bundle;
 mod directory;
 mod publish;
 mod selection;

@@ -1,22 +1,23 @@
 //! `roo site publish`: sends the manifest, and uploads the chunks that the cluster lacks.
 
-use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
-use roo_proxy::files::precompress;
+use roo_kv::Key;
 use roo_route::files::SiteName;
 
-use super::selection::Content;
+use super::bundle::Bundle;
 use super::{SITES, archive, directory, size};
 use crate::cli::client::{self, ClientArgs};
 use crate::cli::{cause, output, progress, response};
 use crate::error::Failure;
-use crate::features::sites::manifest::{CHUNK_BYTES, IDENTITY};
-use crate::features::sites::model::{Blob, Manifest, SiteList, SitePublished};
+use crate::features::sites::contents::Record;
+use crate::features::sites::manifest::is_hash;
+use crate::features::sites::model::{Manifest, SiteList, SitePublished};
+use crate::store::keys;
 
 const PARALLEL_UPLOADS: usize = 8;
 
@@ -35,14 +36,6 @@ pub(crate) struct Args {
     discard_previous: bool,
 }
 
-/// A version, ready to be sent.
-#[derive(Default)]
-struct Bundle {
-    manifest: Manifest,
-    /// By hash.
-    chunks: HashMap<String, Bytes>,
-}
-
 pub(super) async fn run(client: &ClientArgs, Args { name, directory, discard_previous }: &Args) -> Result<(), Failure> {
     let bytes_max = client.get::<SiteList>(SITES).await?.bytes_max;
     let selection = if directory != Path::new("-") {
@@ -52,15 +45,26 @@ pub(super) async fn run(client: &ClientArgs, Args { name, directory, discard_pre
     } else {
         archive::list(io::stdin().lock(), bytes_max)?
     };
-    let bundle = Bundle::read(selection.finish()?)?;
-    let (path, manifest) =
-        (format!("{SITES}/{name}?discard_previous={discard_previous}"), response::body(&bundle.manifest));
+    let files = selection.finish()?;
+
+    // Nobody checks that a stored variant matches its file, so `--discard-previous` keeps none of them.
+    let current = if *discard_previous { None } else { current_manifest(client, name).await };
+    let mut bundle = Bundle::read(files, &current.unwrap_or_default())?;
+    let path = format!("{SITES}/{name}?discard_previous={discard_previous}");
+    if bundle.has_placeholders() {
+        // The node refuses a site that is over a limit even without the new variants.
+        client.send(Method::PUT, &path, response::body(&bundle.manifest)).await?;
+        bundle.compress()?;
+    }
+
     let mut uploaded = 0;
     for _ in 0..ROUNDS_MAX {
-        let response = client.send(Method::PUT, &path, manifest.clone()).await?;
+        let response = client.send(Method::PUT, &path, response::body(&bundle.manifest)).await?;
         let SitePublished { missing, version, changed, warnings } = client::parse(&response)?;
         warnings.iter().for_each(output::warn);
-        if !missing.is_empty() {
+        if missing.iter().any(|hash| !bundle.chunks.contains_key(hash)) {
+            bundle.compress_reused()?;
+        } else if !missing.is_empty() {
             uploaded += bundle.upload(client, name, &missing).await?;
         } else if changed {
             let (files, total) = (output::counted(bundle.manifest.files.len(), "file"), size(bundle.manifest.size()));
@@ -74,29 +78,24 @@ pub(super) async fn run(client: &ClientArgs, Args { name, directory, discard_pre
     Err(Failure::Failed(format!("other publishes of site {name} keep finishing first; try again")))
 }
 
+/// Reads the site's own keys, which a node of any release serves. `None` if the site is new, or the token may not read
+/// them. Any other failure also ends the requests that follow.
+async fn current_manifest(client: &ClientArgs, name: &SiteName) -> Option<Manifest> {
+    let record: Record = serde_json::from_slice(&stored_value(client, keys::site(name)).await?).ok()?;
+    let mut json = Vec::new();
+    for hash in &record.current.manifest {
+        // `site_chunk` needs a valid key.
+        let hash = Some(hash).filter(|hash| is_hash(hash))?;
+        json.extend_from_slice(&stored_value(client, keys::site_chunk(name, hash)).await?);
+    }
+    serde_json::from_slice::<Manifest>(&json).ok().filter(|manifest| manifest.check().is_ok())
+}
+
+async fn stored_value(client: &ClientArgs, key: Key) -> Option<Bytes> {
+    client.send(Method::GET, &format!("/roo/v1/kv/{}", client::escape(key.as_str())), Bytes::new()).await.ok()
+}
+
 impl Bundle {
-    fn read(files: Vec<(String, Content)>) -> Result<Bundle, Failure> {
-        let (mut bundle, bar) = (Bundle::default(), progress::items("compressing", files.len()));
-        for (path, content) in files {
-            let content = match content {
-                Content::OnDisk(file) => std::fs::read(&file).map_err(|it| directory::unreadable(&file, &it))?.into(),
-                Content::InMemory(bytes) => bytes,
-            };
-            let variants = precompress(&path, &content).map_err(|it| directory::unreadable(Path::new(&path), &it))?;
-            let codings = variants.into_iter().map(|(name, bytes)| (name, bytes.into())).chain([(IDENTITY, content)]);
-            let codings: BTreeMap<_, _> = codings.map(|(name, bytes)| (name.to_owned(), bundle.add(bytes))).collect();
-            bundle.manifest.files.insert(path, codings);
-            bar.inc(1);
-        }
-        Ok(bundle)
-    }
-
-    fn add(&mut self, bytes: Bytes) -> Blob {
-        let blob = Blob::of(&bytes);
-        self.chunks.extend(blob.chunks.iter().cloned().zip(bytes.chunks(CHUNK_BYTES).map(|it| bytes.slice_ref(it))));
-        blob
-    }
-
     /// Returns how many bytes were sent.
     async fn upload(&self, client: &ClientArgs, name: &SiteName, hashes: &[String]) -> Result<usize, Failure> {
         let chunks: Option<Vec<_>> = hashes.iter().map(|hash| self.chunks.get_key_value(hash)).collect();
