@@ -25,18 +25,28 @@ pub(super) fn respond(query: &[u8], is_allowed: bool, transport: Transport, zone
     let mut response = Message::response(header.metadata.id, header.metadata.op_code);
     response.metadata = Metadata::response_from_request(&header.metadata);
     let query = Message::from_vec(query).ok();
-    let code = query.as_ref().map_or(ResponseCode::FormErr, |query| answer(query, is_allowed, zone, &mut response));
-    response.metadata.response_code = code;
-    metrics::counter!("roo_dns_queries_total", "code" => code_name(code)).increment(1);
-    let bytes_max = match (transport, query) {
+    let bytes_max = usize::from(match (transport, &query) {
         (Transport::Udp, Some(query)) => query.max_payload().min(UDP_BYTES_MAX),
         _ => u16::MAX,
-    };
-    encode(response, transport, bytes_max.into())
+    });
+    // One more than can fit shows that the response is truncated.
+    let answers_max = ANSWERS_MAX.min(bytes_max / RECORD_BYTES_MIN + 1);
+
+    let code =
+        query.map_or(ResponseCode::FormErr, |query| answer(&query, is_allowed, zone, answers_max, &mut response));
+    response.metadata.response_code = code;
+    metrics::counter!("roo_dns_queries_total", "code" => code_name(code)).increment(1);
+    encode(response, transport, bytes_max)
 }
 
 /// Fills the sections of `response`.
-fn answer(query: &Message, is_allowed: bool, zone: &Zone<'_>, response: &mut Message) -> ResponseCode {
+fn answer(
+    query: &Message,
+    is_allowed: bool,
+    zone: &Zone<'_>,
+    answers_max: usize,
+    response: &mut Message,
+) -> ResponseCode {
     if let Some(asked) = &query.edns {
         let mut edns = Edns::new();
         // RFC 3225, section 3.
@@ -59,7 +69,7 @@ fn answer(query: &Message, is_allowed: bool, zone: &Zone<'_>, response: &mut Mes
         return ResponseCode::Refused;
     }
 
-    let (code, mut found) = match zone.lookup(question.name(), question.query_type()) {
+    let (code, mut found) = match zone.lookup(question.name(), question.query_type(), answers_max) {
         Lookup::Found(found) => (ResponseCode::NoError, found),
         Lookup::NoSuchName => (ResponseCode::NXDomain, Vec::new()),
         Lookup::OutsideZone => return ResponseCode::Refused,
@@ -74,8 +84,7 @@ fn answer(query: &Message, is_allowed: bool, zone: &Zone<'_>, response: &mut Mes
     }
     // Most clients use the first record.
     fastrand::shuffle(&mut found);
-    response.answers =
-        found.into_iter().take(ANSWERS_MAX).map(|data| zone::record(question.name().clone(), data)).collect();
+    response.answers = found.into_iter().map(|data| zone::record(question.name().clone(), data)).collect();
     code
 }
 

@@ -1,12 +1,12 @@
 //! The zone `roo.`: which names exist, and their records. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
 use hickory_proto::rr::rdata::{NS, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
-use crate::registry::Snapshot;
+use crate::registry::{Group, Snapshot};
 use crate::{Host, Instance};
 
 /// Seconds that a resolver may cache any answer, including a negative one.
@@ -33,17 +33,18 @@ pub(super) enum Lookup {
 }
 
 impl Zone<'_> {
-    pub(super) fn lookup(&self, name: &Name, kind: RecordType) -> Lookup {
+    /// For a service, it draws at most `records_max` records at random.
+    pub(super) fn lookup(&self, name: &Name, kind: RecordType, records_max: usize) -> Lookup {
         let labels: Vec<String> =
             name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         let records = match labels.as_slice() {
             ["roo"] => Some(vec![soa_data(), RData::NS(NS(constant_name("roo.")))]),
             ["service" | "node" | "addr", "roo"] | ["_tcp", "service", "roo"] => Some(Vec::new()),
-            [service, "service", "roo"] => self.service(service, kind),
+            [service, "service", "roo"] => self.service(service, kind, records_max),
             // The form of RFC 2782.
             [service, "_tcp", "service", "roo"] => {
-                service.strip_prefix('_').and_then(|service| self.service(service, RecordType::SRV))
+                service.strip_prefix('_').and_then(|service| self.service(service, RecordType::SRV, records_max))
             }
             [address, "addr", "roo"] => parse_address(address).map(|ip| vec![address_data(ip)]),
             [host @ .., "node", "roo"] => self.host(&host.join(".")),
@@ -55,16 +56,22 @@ impl Zone<'_> {
         Lookup::Found(records)
     }
 
-    fn service(&self, service: &str, kind: RecordType) -> Option<Vec<RData>> {
-        self.snapshot.instances(service).next()?;
-        let healthy = self.snapshot.up(service).filter(|instance| self.is_healthy(instance));
-        Some(if kind == RecordType::SRV {
-            let unique: BTreeMap<_, _> = healthy.map(|instance| (&instance.address, instance)).collect();
-            unique.into_values().filter_map(|instance| srv_data(instance)).collect()
-        } else {
-            let unique: BTreeSet<IpAddr> = healthy.filter_map(|instance| ip(instance)).collect();
-            unique.into_iter().map(address_data).collect()
-        })
+    fn service(&self, service: &str, kind: RecordType, records_max: usize) -> Option<Vec<RData>> {
+        let addresses = self.snapshot.addresses(service)?;
+        let groups: &[Group] = match kind {
+            RecordType::SRV => &addresses.by_host_and_port,
+            RecordType::A => &addresses.by_ip[..addresses.ipv6_start],
+            RecordType::AAAA => &addresses.by_ip[addresses.ipv6_start..],
+            RecordType::ANY => &addresses.by_ip,
+            _ => &[],
+        };
+
+        let healthy = shuffled(groups).filter_map(|group| group.iter().rfind(|instance| self.is_healthy(instance)));
+        let records = healthy.filter_map(|instance| match kind {
+            RecordType::SRV => srv_data(instance),
+            _ => ip(instance).map(address_data),
+        });
+        Some(records.take(records_max).collect())
     }
 
     fn is_healthy(&self, instance: &Instance) -> bool {
@@ -92,6 +99,17 @@ impl Zone<'_> {
         let suffix = format!(".{name}");
         self.snapshot.hosts().any(|host| host.name.as_str().to_ascii_lowercase().ends_with(&suffix)).then(Vec::new)
     }
+}
+
+/// The items in random order, at a constant cost for each that is taken: a Fisher-Yates shuffle that stores only its swaps.
+fn shuffled<T>(items: &[T]) -> impl Iterator<Item = &T> {
+    let mut swapped = HashMap::new();
+    (0..items.len()).map(move |next| {
+        let displaced = swapped.remove(&next).unwrap_or(next);
+        let drawn = fastrand::usize(next..items.len());
+        let index = if drawn == next { displaced } else { swapped.insert(drawn, displaced).unwrap_or(drawn) };
+        &items[index]
+    })
 }
 
 pub(super) fn record(name: Name, data: RData) -> Record {
@@ -154,4 +172,45 @@ fn address_label(ip: IpAddr) -> String {
 
 fn parse_address(label: &str) -> Option<IpAddr> {
     label.replace('-', ".").parse().or_else(|_| label.replace('-', ":").parse()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn register(snapshot: &mut Snapshot, id: usize, address: &str) {
+        let text = format!(r#"{{"version":1,"service":"shop","id":"i{id}","address":"{address}","source":"api"}}"#);
+        let record = crate::Record::from(Instance::parse(text.as_bytes()).unwrap());
+        snapshot.set(&record.id(), Some(record), false);
+    }
+
+    /// How many records are built. They must differ.
+    fn count(snapshot: &Snapshot, kind: RecordType, records_max: usize) -> usize {
+        let unhealthy = BTreeSet::from(["10.0.0.1:80".parse().unwrap()]);
+        let zone = Zone { snapshot, checked: snapshot, unhealthy: &unhealthy, is_loaded: true };
+        let records = zone.service("shop", kind, records_max).unwrap();
+        assert_eq!(records.iter().map(ToString::to_string).collect::<BTreeSet<_>>().len(), records.len());
+        records.len()
+    }
+
+    #[test]
+    fn an_answer_builds_only_the_records_that_it_needs() {
+        let mut snapshot = Snapshot::default();
+        for id in 0..1000 {
+            register(&mut snapshot, id, &format!("10.0.{}.{}:80", id / 250, id % 250));
+        }
+        register(&mut snapshot, 1000, "10.0.0.2:81");
+
+        assert_eq!(count(&snapshot, RecordType::A, 33), 33);
+        assert_eq!(count(&snapshot, RecordType::A, 2000), 999);
+        assert_eq!(count(&snapshot, RecordType::SRV, 2000), 1000);
+        assert_eq!(count(&snapshot, RecordType::AAAA, 33), 0);
+
+        let before = snapshot.clone();
+        assert!(std::ptr::eq(before.addresses("shop").unwrap(), snapshot.addresses("shop").unwrap()));
+        register(&mut snapshot, 1001, "[fd00::1]:80");
+        assert_eq!(count(&snapshot, RecordType::AAAA, 33), 1);
+        assert_eq!(count(&before, RecordType::AAAA, 33), 0);
+    }
 }

@@ -3,6 +3,7 @@
 //! It is in memory. On a node it follows a [`Store`]; on an agent, a [`Link`] to a node. A change or a
 //! renewal costs O(log n), and a renewal writes nothing to the Raft log.
 
+mod addresses;
 mod election;
 mod events;
 mod guards;
@@ -25,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+pub(crate) use self::addresses::Group;
 use self::election::Election;
 pub use self::events::Outgoing;
 pub use self::guards::{Held, Subscription};

@@ -1,10 +1,11 @@
 //! All hosts and instances at one moment, in persistent maps: a copy is O(1) and a change O(log n).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
+use super::addresses::Addresses;
 use crate::{Address, HostName, HostRecord, Instance, InstanceId, Label, Labels, Record, RecordId, ServiceName, State};
 
 type InstanceMap = RedBlackTreeMapSync<InstanceId, Arc<Instance>>;
@@ -35,6 +36,8 @@ impl Unstored {
 pub struct Snapshot {
     hosts: RedBlackTreeMapSync<HostName, Arc<HostRecord>>,
     services: RedBlackTreeMapSync<ServiceName, InstanceMap>,
+    /// Computed on first use. Each change of a service replaces its cell.
+    addresses: RedBlackTreeMapSync<ServiceName, Arc<OnceLock<Addresses>>>,
     /// The instances that come from the labels of a host.
     derived: RedBlackTreeSetSync<RecordId>,
     /// The hosts that reach the cluster over loopback.
@@ -100,6 +103,11 @@ impl Snapshot {
         self.instances(service).filter(|instance| instance.state == State::Up)
     }
 
+    /// The addresses of a service's instances that take requests. `None` if it has no instance in any state.
+    pub(crate) fn addresses(&self, service: &str) -> Option<&Addresses> {
+        Some(self.addresses.get(service)?.get_or_init(|| Addresses::of(self.up(service))))
+    }
+
     /// The services in which these records have an instance that takes requests, sorted and each once.
     pub fn services_of<'a>(&self, ids: impl Iterator<Item = &'a RecordId>) -> Vec<String> {
         let mut services = BTreeSet::new();
@@ -151,7 +159,7 @@ impl Snapshot {
         self.derived.contains(id)
     }
 
-    pub(super) fn set(&mut self, id: &RecordId, record: Option<Record>, is_derived: bool) {
+    pub(crate) fn set(&mut self, id: &RecordId, record: Option<Record>, is_derived: bool) {
         if is_derived {
             self.derived.insert_mut(id.clone());
         } else if self.is_derived(id) {
@@ -175,6 +183,14 @@ impl Snapshot {
                 rest if rest.is_empty() => drop(self.services.remove_mut(service)),
                 rest => self.services.insert_mut(service.clone(), rest),
             },
+        }
+
+        if let RecordId::Instance(service, _) = id {
+            if self.services.contains_key(service) {
+                self.addresses.insert_mut(service.clone(), Arc::default());
+            } else {
+                self.addresses.remove_mut(service);
+            }
         }
     }
 
