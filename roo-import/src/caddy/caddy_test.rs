@@ -391,3 +391,32 @@ fn sizes_and_the_counts_of_a_health_check_are_caddys() {
         assert_eq!(rule["max_body_bytes"], 6_000_000);
     }
 }
+
+#[test]
+fn ten_thousand_sites_fit_the_budget_of_steps() {
+    let hosts: Vec<String> = (0..10_000).map(|number| format!("site{number}.test")).collect();
+    let blocks: Vec<String> = hosts.iter().map(|host| format!("{host} {{\nreverse_proxy app:1\n}}\n")).collect();
+    let handle = json!([{ "handler": "subroute", "routes": [{ "handle": [proxy()] }] }]);
+    let route = |host: &String| json!({ "match": [{ "host": [host] }], "handle": handle, "terminal": true });
+    let routes: Vec<Value> = hosts.iter().map(route).collect();
+    let config = json!({ "apps": { "http": { "servers": { "a": { "listen": [":443"], "routes": routes } } } } });
+
+    let import = convert_caddy(&config, Path::new("Caddyfile"), &blocks.concat(), &Users, &fuzz::options()).unwrap();
+    assert!(import.errors.is_empty(), "{:?}", import.errors);
+    assert_eq!(members(&import.document["routes"]).count(), 10_000);
+}
+
+#[test]
+fn a_host_gets_every_earlier_route_that_may_match_it() {
+    let site = json!({ "match": [{ "host": ["shop.test"] }], "handle": [proxy()] });
+    for sets in [
+        json!([{ "host": ["SHOP.test"] }]),
+        json!([{ "host": ["*.test"] }]),
+        json!([{ "host": ["shop.*"] }]),
+        json!([{ "host": ["other.test"] }, { "protocol": "https" }]),
+    ] {
+        let denial = json!({ "match": sets, "handle": [{ "handler": "static_response", "status_code": 403 }] });
+        let import = caddy(&json!([denial, site]));
+        assert_eq!(import.document["routes"]["shop.test"]["respond"]["status"], 403, "{sets}");
+    }
+}

@@ -5,17 +5,19 @@ mod caddy_test;
 mod files;
 mod handlers;
 mod headers;
+mod index;
 mod matchers;
 mod placeholders;
 mod proxy;
 mod routes;
 mod tls;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use self::index::RouteIndex;
 use self::routes::State;
 use super::general::Proxy;
 use super::output::{self, ANY_HOST, GIVE_HOSTS, Origin, Sites};
@@ -31,6 +33,9 @@ const REPORTED_FIELDS: &str = "resolver stream_timeout max_conns_per_host max_he
 
 /// The fields of an active health check that are converted, or that only tune it.
 const HEALTH_FIELDS: &str = "uri path port headers interval timeout expect_status passes fails max_size";
+
+/// The characters that end a word of a line: within an address such as `https://shop.example:8443`, and around it.
+const WORD_ENDS: [&str; 2] = [" \t,\":/{}", " \t\""];
 
 /// Converts what `caddy adapt` prints. Messages name the file at `path`, and lines of its `source`: a Caddyfile or JSON.
 ///
@@ -55,8 +60,10 @@ pub fn convert_caddy(
     let mut nameless = Vec::new();
     let given = output::given_hosts(&context)?;
     let lines = Vec::from_iter(source.lines().map(str::trim));
+    let first_lines = index::first_lines(&lines);
     let mut redirected = Vec::new();
     for (_, server) in members(&http["servers"]) {
+        let routes = RouteIndex::new(items(&server["routes"]));
         let mut hosts = hosts(&context, &file, server)?;
         if items(&server["routes"]).iter().any(|route| matchers::own_hosts(route).next().is_none()) {
             hosts.extend(given.iter().cloned());
@@ -64,7 +71,7 @@ pub fn convert_caddy(
         }
 
         for (listen, host) in texts(&server["listen"]).flat_map(|listen| hosts.iter().map(move |host| (listen, host))) {
-            context.spend(20 + lines.len() / 64)?;
+            context.spend(20)?;
             let (address, port) = listen.rsplit_once(':').unwrap_or_default();
             let Ok(port @ 1..) = port.parse() else {
                 context.error(format!("{file}: the listener {} is left out; write one TCP port", quoted(listen)));
@@ -73,13 +80,16 @@ pub fn convert_caddy(
 
             let origin = origin(http, server, host, port);
             let number = port.to_string();
-            let (line, lines) =
-                block(&lines, [if host == ANY_HOST { &number } else { host }, &number].map(String::as_str));
+            let (line, lines) = block(
+                &lines,
+                &first_lines,
+                [if host == ANY_HOST { &number } else { host }, &number].map(String::as_str),
+            );
             if origin.is_https && origin.port != 443 && host != ANY_HOST && redirects_to_https(server) {
                 redirected.push(origin.clone());
             }
 
-            let site = Site { context: &context, server, origin: &origin, file: &file, lines, line };
+            let site = Site { context: &context, server, routes: &routes, origin: &origin, file: &file, lines, line };
             if matches!(address.rsplit('/').next(), Some("" | "0.0.0.0" | "[::]")) {
                 let rules = context.for_site(&origin, || rule::or_closed(site.convert(&config["apps"]["tls"])));
                 sites.insert(origin, rules);
@@ -132,15 +142,12 @@ fn redirects_to_https(server: &Value) -> bool {
 
 fn has_word(line: &str, word: &str) -> bool {
     let has = |ends: &str| line.split(|c| ends.contains(c)).any(|own| own == word);
-    line.contains(word) && !line.starts_with('#') && (has(" \t,\":/{}") || has(" \t\""))
+    line.contains(word) && !line.starts_with('#') && WORD_ENDS.into_iter().any(has)
 }
 
 /// The index of the line with a site's host, or else its port, and the lines from there to the end of its block.
-fn block<'a>(lines: &'a [&'a str], words: [&str; 2]) -> (usize, &'a [&'a str]) {
-    let find = |word, is_address: bool| {
-        lines.iter().position(|line| has_word(line, word) && (!is_address || line.ends_with(['{', ','])))
-    };
-    let start = words.iter().find_map(|word| find(word, true).or_else(|| find(word, false))).unwrap_or(0);
+fn block<'a>(lines: &'a [&'a str], first_lines: &HashMap<&str, usize>, words: [&str; 2]) -> (usize, &'a [&'a str]) {
+    let start = words.into_iter().find_map(|word| first_lines.get(word).copied()).unwrap_or(0);
     let (rest, mut depth) = (&lines[start..lines.len().min(start + 1000)], 0);
     let is_last = |line: &&str| {
         depth += i32::from(line.ends_with('{')) - i32::from(*line == "}");
@@ -209,6 +216,7 @@ fn origin(http: &Value, server: &Value, host: &str, port: u16) -> Origin {
 struct Site<'a> {
     context: &'a Context<'a>,
     server: &'a Value,
+    routes: &'a RouteIndex,
     origin: &'a Origin,
     file: &'a str,
     /// Those of its block.

@@ -95,7 +95,7 @@ impl<'a> State<'a> {
         while let Some(frame) = self.frames.pop() {
             self.site.context.spend(1)?;
             self.check_depth(self.frames.len() / 2)?;
-            let answer = match frame {
+            let answer = match self.without_other_sites(frame) {
                 Frame::Routes([route, rest @ ..]) => {
                     self.frames.push(Frame::Routes(rest));
                     self.route(route, branches)?
@@ -113,6 +113,18 @@ impl<'a> State<'a> {
         // Caddy's response if no handler answers. Nothing writes it, so deferred edits do not run.
         self.edits.retain(ResponseEdit::is_early);
         self.answer("", rule::status(200))
+    }
+
+    /// If `frame` is the rest of the server's own routes, skips to the next one that may match this host.
+    fn without_other_sites(&self, frame: Frame<'a>) -> Frame<'a> {
+        let all = items(&self.site.server["routes"]);
+        match frame {
+            Frame::Routes(rest @ [.., last]) if all.last().is_some_and(|own| std::ptr::eq(own, last)) => {
+                let next = self.site.routes.next(&self.site.origin.host, all.len() - rest.len());
+                Frame::Routes(&all[next.unwrap_or(all.len())..])
+            }
+            _ => frame,
+        }
     }
 
     fn route(&mut self, route: &'a Value, branches: &mut Vec<(Condition, Outcome)>) -> Result<Option<Rules>, String> {
