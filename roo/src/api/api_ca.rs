@@ -16,6 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 /// A name that every node's certificate carries, beside those under which it is reached.
 pub(crate) const NAME: &str = "api.roo";
+/// What the name of the root certificate begins with.
+const ROOT_NAME_PREFIX: &str = "Roo API ";
 /// How long a certificate is valid before and after the moment at which it is made.
 const VALID: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -60,6 +62,13 @@ pub(crate) fn sign(
     Ok((chain, PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()))))
 }
 
+/// Whether `certificate` has the name of a root that `roo ca api` prints.
+pub(crate) fn is_root(certificate: &CertificateDer<'_>) -> bool {
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return false };
+    let name = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+    name.is_some_and(|name| name.starts_with(ROOT_NAME_PREFIX))
+}
+
 fn key(secret: &Secret) -> Result<KeyPair, Error> {
     let der = secret.api_authority_key();
     KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(der.as_slice()), &rcgen::PKCS_ED25519)
@@ -67,7 +76,7 @@ fn key(secret: &Secret) -> Result<KeyPair, Error> {
 
 fn params(secret: &Secret) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, format!("Roo API {}", secret.id()));
+    params.distinguished_name.push(DnType::CommonName, format!("{ROOT_NAME_PREFIX}{}", secret.id()));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.use_authority_key_identifier_extension = true;

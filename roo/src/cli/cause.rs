@@ -40,6 +40,18 @@ pub(crate) fn no_handshake(address: &str, error: &io::Error) -> Failure {
     Failure::Unreachable(format!("cannot connect to {address} with TLS: {cause}"))
 }
 
+/// As [`no_handshake`], for the dashboard's host.
+pub(crate) fn no_dashboard_handshake(address: &str, error: &io::Error) -> Failure {
+    let cause = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            "its certificate is not trusted, or not valid for that name\nfor a private CA, give --ca-file; for a node with \
+             --api-tls, give the cluster's --secret or the output of `roo ca api`"
+        }
+        _ => "it does not accept the TLS handshake\ncheck that this name is the nodes' --dashboard-host",
+    };
+    Failure::Unreachable(format!("cannot connect to {address} with TLS: {cause}"))
+}
+
 pub(crate) fn no_response(address: &str, seconds: u64) -> Failure {
     Failure::Unreachable(format!("no response from {address} within {seconds} s; check the node, or raise --timeout"))
 }

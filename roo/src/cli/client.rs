@@ -1,10 +1,11 @@
 //! A small client of the API: one request, one connection.
 
 mod nodes;
+mod target;
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,12 +24,11 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use self::nodes::FAILOVER_DELAY;
 use self::nodes::NodeChoice;
-use super::{cause, output, stdio, tls};
-use crate::api::api_ca;
+use super::{cause, output, stdio};
 use crate::config::Process;
 use crate::error::Failure;
-use crate::http_client::{ConnectError, Connection, RequestBody};
-use crate::input::{address, text};
+use crate::http_client::RequestBody;
+use crate::input::text;
 
 /// The heading of [`ClientArgs`] in the help.
 pub(crate) const CONNECTION: &str = "Connection options";
@@ -36,7 +36,7 @@ pub(crate) const CONNECTION: &str = "Connection options";
 /// The options of every command that calls a node. If one is repeated, the last counts.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ClientArgs {
-    /// The node's API: host, host:port, port or URL [env: ROO_ADDR] [default: 127.0.0.1:6299]
+    /// The node's API as host, host:port, port or URL, or the dashboard's URL [env: ROO_ADDR] [default: 127.0.0.1:6299]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "addr", value_name = "ADDR")]
     addr: Option<String>,
     /// The API token [env: ROO_TOKEN, ROO_TOKEN_FILE] [default: derived from the secret]
@@ -51,7 +51,7 @@ pub(crate) struct ClientArgs {
     /// Connect with TLS; implied by an https URL [env: ROO_API_TLS]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "tls")]
     tls: bool,
-    /// Trust the CA certificates in this file, as printed by `roo ca api` [env: ROO_CA_FILE]
+    /// Trust the CA certificates in this file, such as the output of `roo ca api` [env: ROO_CA_FILE]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "ca_file", value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// How long to wait for a response, such as 10s or 2m
@@ -200,16 +200,6 @@ impl ClientArgs {
         connection.send(request).await.map_err(|error| cause::interrupted(&error))
     }
 
-    /// Every node's certificate has the same fixed name, whatever address it is reached at.
-    async fn connect(&self, Target { address, tls }: &Target) -> Result<Connection, Failure> {
-        let connector = tls.then(|| tls::connector(self.verifier()?)).transpose()?;
-        let tcp = self.connect_tcp(address).await?;
-        Connection::over(tcp, connector.as_ref().map(|tls| (tls, api_ca::NAME))).await.map_err(|error| match error {
-            ConnectError::Tcp(error) => cause::no_connection(address, &error),
-            ConnectError::Tls(error) => cause::no_handshake(address, &error),
-        })
-    }
-
     async fn with_timeout<T>(&self, future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         match tokio::time::timeout(Duration::from_secs(self.timeout), future).await {
             Ok(result) => result,
@@ -246,33 +236,6 @@ impl ClientArgs {
         given.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text.clone()?))).collect()
     }
 
-    /// `--addr`, `ROO_ADDR`, or loopback with the port of `ROO_API`.
-    fn target(&self) -> Result<Target, Failure> {
-        let default_tls = || Ok(self.tls || crate::config::api_tls(&Process).map_err(Failure::Usage)?);
-        let given = self.addr.clone().map(|text| ("--addr", text)).or_else(|| Some(("ROO_ADDR", env("ROO_ADDR")?)));
-        if let Some((source, text)) = given {
-            let api = address::api(&text).map_err(|error| Failure::Usage(format!("{source}: {error}")))?;
-            let tls = api.tls.map_or_else(default_tls, |tls| Ok(tls || self.tls))?;
-            return Ok(Target { address: api.address, tls });
-        }
-        let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let listen = match env("ROO_API") {
-            Some(api) => {
-                address::listen(api.trim(), local).map_err(|error| Failure::Usage(format!("ROO_API: {error}")))?
-            }
-            None => SocketAddr::new(local, address::API_PORT),
-        };
-        let ip = if listen.ip().is_unspecified() { local } else { listen.ip() };
-        Ok(Target { address: SocketAddr::new(ip, listen.port()).to_string(), tls: default_tls()? })
-    }
-
-    fn verifier(&self) -> Result<tls::Verifier, Failure> {
-        if let Some(path) = self.ca_file.clone().or_else(|| env("ROO_CA_FILE").map(PathBuf::from)) {
-            return tls::trust_file(&path);
-        }
-        tls::trust_secrets(&crate::config::known_secrets(&self.flags(), &Process).map_err(Failure::Usage)?)
-    }
-
     fn derived_token(&self) -> Result<Option<String>, String> {
         let flags = self.flags();
         match crate::config::api_token(&flags, &Process)? {
@@ -299,12 +262,6 @@ async fn successful(response: Response<Incoming>) -> Result<Response<Incoming>, 
     }
     let body = response.into_body().collect().await.map(Collected::to_bytes).unwrap_or_default();
     Err(cause::refusal(status, &body))
-}
-
-/// The API that a command calls.
-struct Target {
-    address: String,
-    tls: bool,
 }
 
 fn env(name: &str) -> Option<String> {

@@ -10,7 +10,7 @@ use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::TlsConnector;
 
-use crate::api::api_ca::ApiCa;
+use crate::api::api_ca::{self, ApiCa};
 use crate::error::Failure;
 use crate::input;
 
@@ -44,6 +44,16 @@ fn invalid_ca_file(path: &Path, cause: impl std::fmt::Display) -> Failure {
 pub(crate) fn trust_file(path: &Path) -> Result<Verifier, Failure> {
     let bundle = read_ca_file(path)?;
     trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid_ca_file(path, error))
+}
+
+/// Whether a file has the CA of a cluster's API port.
+pub(crate) fn has_api_ca(path: &Path) -> Result<bool, Failure> {
+    Ok(read_ca_file(path)?.certificates.iter().any(api_ca::is_root))
+}
+
+/// Trusts the system's roots.
+pub(crate) fn trust_system() -> Result<Verifier, Failure> {
+    trust::server_verifier(&[], Roots::ListedAndSystem).map_err(|error| Failure::Failed(error.to_string()))
 }
 
 /// Trusts the API CAs that are derived from `secrets`.

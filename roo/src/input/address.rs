@@ -21,6 +21,11 @@ pub(crate) struct ApiAddress {
 
 /// Parses `--addr`: `host`, `host:port` or an http(s) URL. A bare port and `:port` mean loopback. No name is resolved.
 pub(crate) fn api(text: &str) -> Result<ApiAddress, String> {
+    api_with_default_port(text, API_PORT)
+}
+
+/// As [`api`], with another port for an address that names none.
+pub(crate) fn api_with_default_port(text: &str, default_port: u16) -> Result<ApiAddress, String> {
     let invalid = |why: &str| {
         format!("invalid address {}: {why}; write host:port, a port, or a URL such as https://host:6299", quote(text))
     };
@@ -48,7 +53,7 @@ pub(crate) fn api(text: &str) -> Result<ApiAddress, String> {
     {
         SocketAddr::from((ip, port)).to_string()
     } else {
-        host_and_port(rest, API_PORT)?.ok_or_else(|| invalid("the host is not a name or an IP address"))?
+        host_and_port(rest, default_port)?.ok_or_else(|| invalid("the host is not a name or an IP address"))?
     };
     if address.ends_with(":0") {
         return Err(invalid("the port must not be 0"));

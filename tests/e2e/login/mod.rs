@@ -1,6 +1,7 @@
 //! Access to the dashboard: sessions, `--dashboard-host`, and what other web pages can do.
 
 mod api_port;
+mod bearer;
 mod host;
 mod sessions;
 

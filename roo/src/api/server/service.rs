@@ -107,6 +107,11 @@ impl Responder {
         if client.at_dashboard_host
             && let Err(refusal) = check_path(api, request.uri().path(), &caller.rights)
         {
+            // A wrong token is audited, as on the API port. It must not reach the router, which has paths that are open to all.
+            if refusal.code == "wrong-token" {
+                let refuse = |_, _| std::future::ready(refusal.into_response());
+                return Ok(Box::pin(caller.ask(api, request.map(Body::new), refuse)).await);
+            }
             return Ok(refusal.into_response());
         }
 

@@ -1,7 +1,7 @@
 //! Identifies requests by their session, and has the rules for requests to `--dashboard-host`.
 //!
-//! The proxy forwards that host to a loopback listener of its own. Every request on that listener needs a session,
-//! whatever its address and headers are.
+//! The proxy forwards that host to a loopback listener of its own. Every request on that listener needs a session
+//! or a bearer token that is not an administrator's, whatever its address and other headers are.
 //!
 //! A session's request is refused if its `Sec-Fetch-Site` or `Origin` header shows another origin, and a session can
 //! never open a WebSocket. Writes, logins and logouts also need the header `X-Roo-CSRF`. Another origin cannot send
@@ -58,19 +58,33 @@ fn forwarded_address(item: &[u8]) -> Option<IpAddr> {
     address.ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// The rights of a request: by its session, or on the API port by its bearer token or address.
+/// The rights of a request: by its bearer token or its session, or on the API port by its address.
 pub(crate) fn identify<B>(api: &Api, client: Client, request: &Request<B>) -> Result<Rights, ApiError> {
     let headers = request.headers();
-    let has_token = !client.at_dashboard_host && auth::bearer(headers).is_some();
+    let has_token = auth::bearer(headers).is_some();
     let user = client.at_dashboard_host.then(|| sso::rights(api, headers)).flatten();
     let session = if has_token || user.is_some() { user } else { Session::of(api, client, headers)? };
     match session {
         Some(rights) => check_csrf(request.method(), headers).map(|()| rights),
-        None if client.at_dashboard_host => {
-            Err(ApiError::token_needed().hint("log in to the dashboard; this host does not accept bearer tokens"))
-        }
+        None if client.at_dashboard_host => scoped_bearer(api, client, headers),
         None => api.policy.identify(client.peer.ip(), headers),
     }
+}
+
+/// The rights of a program, such as a CI job, that calls the dashboard's host.
+fn scoped_bearer(api: &Api, client: Client, headers: &HeaderMap) -> Result<Rights, ApiError> {
+    if auth::bearer(headers).is_none() {
+        return Err(ApiError::token_needed()
+            .hint("log in to the dashboard, or send a token from `roo token add`; the CLI takes it from ROO_TOKEN"));
+    }
+
+    let rights = api.policy.identify(client.peer.ip(), headers)?;
+    if rights.admin {
+        let message = "the dashboard's host does not accept an administrator's bearer token";
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, "token-needed", message)
+            .hint("use a token from `roo token add NAME --host HOST`, or call the node's API port"));
+    }
+    Ok(Rights { is_forwarded: true, ..rights })
 }
 
 /// Refuses a request that a page of another origin could have made the browser send.

@@ -1,0 +1,145 @@
+//! Which server a command calls, and how its certificate is verified.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use roo_kv::Secret;
+
+use super::{ClientArgs, env};
+use crate::api::api_ca;
+use crate::api::auth::token_cache;
+use crate::cli::{cause, tls};
+use crate::config::{self, Process};
+use crate::error::Failure;
+use crate::http_client::{ConnectError, Connection};
+use crate::input::address;
+
+const HTTPS_PORT: u16 = 443;
+
+/// The API that a command calls.
+pub(super) struct Target {
+    /// `host:port`.
+    pub(super) address: String,
+    server: Server,
+}
+
+enum Server {
+    PlainApi,
+    /// With `--api-tls`, every node's certificate has the same fixed name, whatever address it is reached at.
+    TlsApi,
+    /// `--dashboard-host`, which has an ordinary certificate for this name.
+    Dashboard(String),
+}
+
+impl Target {
+    fn api_port(address: String, has_tls: bool) -> Self {
+        Self { address, server: if has_tls { Server::TlsApi } else { Server::PlainApi } }
+    }
+}
+
+impl ClientArgs {
+    /// `--addr`, `ROO_ADDR`, or loopback with the port of `ROO_API`.
+    pub(super) fn target(&self) -> Result<Target, Failure> {
+        let default_tls = || Ok(self.tls || config::api_tls(&Process).map_err(Failure::Usage)?);
+        let given = self.addr.clone().map(|text| ("--addr", text)).or_else(|| Some(("ROO_ADDR", env("ROO_ADDR")?)));
+        if let Some((source, text)) = given {
+            let api = address::api(&text).map_err(|error| Failure::Usage(format!("{source}: {error}")))?;
+            if let Some(dashboard) = dashboard_at(&text)
+                && !self.trusts_api_ca()?
+            {
+                return Ok(dashboard);
+            }
+
+            let has_tls = api.tls.map_or_else(default_tls, |tls| Ok(tls || self.tls))?;
+            return Ok(Target::api_port(api.address, has_tls));
+        }
+
+        let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let listen = match env("ROO_API") {
+            Some(api) => {
+                address::listen(api.trim(), local).map_err(|error| Failure::Usage(format!("ROO_API: {error}")))?
+            }
+            None => SocketAddr::new(local, address::API_PORT),
+        };
+        let ip = if listen.ip().is_unspecified() { local } else { listen.ip() };
+        Ok(Target::api_port(SocketAddr::new(ip, listen.port()).to_string(), default_tls()?))
+    }
+
+    /// Whether the caller has the CA of `--api-tls`, so that `https://NAME` means the API port.
+    fn trusts_api_ca(&self) -> Result<bool, Failure> {
+        if let Some(path) = self.ca_path() {
+            return tls::has_api_ca(&path);
+        }
+
+        // A developer who deploys with a scoped token may also have the `roo-data` of `roo dev`, whose secret is of no use.
+        let has_scoped_token = self.token()?.is_some_and(|token| token_cache::looks_issued(&token));
+        if has_scoped_token && self.flags().is_empty() && !self.tls {
+            return Ok(false);
+        }
+        Ok(!self.secrets()?.is_empty())
+    }
+
+    pub(super) async fn connect(&self, Target { address, server }: &Target) -> Result<Connection, Failure> {
+        let name = match server {
+            Server::PlainApi => None,
+            Server::TlsApi => Some(api_ca::NAME),
+            Server::Dashboard(name) => Some(name.as_str()),
+        };
+        let connector = name.map(|_| tls::connector(self.verifier(server)?)).transpose()?;
+
+        let tcp = self.connect_tcp(address).await?;
+        Connection::over(tcp, connector.as_ref().zip(name)).await.map_err(|error| match (error, server) {
+            (ConnectError::Tcp(error), _) => cause::no_connection(address, &error),
+            (ConnectError::Tls(error), Server::Dashboard(_)) => cause::no_dashboard_handshake(address, &error),
+            (ConnectError::Tls(error), _) => cause::no_handshake(address, &error),
+        })
+    }
+
+    fn verifier(&self, server: &Server) -> Result<tls::Verifier, Failure> {
+        match (self.ca_path(), server) {
+            (Some(path), _) => tls::trust_file(&path),
+            (None, Server::Dashboard(_)) => tls::trust_system(),
+            (None, _) => tls::trust_secrets(&self.secrets()?),
+        }
+    }
+
+    fn ca_path(&self) -> Option<PathBuf> {
+        self.ca_file.clone().or_else(|| env("ROO_CA_FILE").map(PathBuf::from))
+    }
+
+    fn secrets(&self) -> Result<Vec<Secret>, Failure> {
+        config::known_secrets(&self.flags(), &Process).map_err(Failure::Usage)
+    }
+}
+
+/// The dashboard's host, if `url` can be its address: `https`, a DNS name, and not the API's port.
+fn dashboard_at(url: &str) -> Option<Target> {
+    let parsed = address::api_with_default_port(url, HTTPS_PORT).ok().filter(|parsed| parsed.tls == Some(true))?;
+    let (name, port) = parsed.address.rsplit_once(':')?;
+    if parsed.address.parse::<SocketAddr>().is_ok() || port.parse() == Ok(address::API_PORT) {
+        return None;
+    }
+
+    let server = Server::Dashboard(name.to_owned());
+    Some(Target { address: parsed.address, server })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_https_url_with_a_name_can_be_the_dashboard() {
+        for (url, expected) in [
+            ("https://roo.example", Some("roo.example:443")),
+            ("https://roo.example:8443/", Some("roo.example:8443")),
+            ("https://roo.example:6299", None),
+            ("https://10.0.0.5", None),
+            ("https://[fd00::5]:443", None),
+            ("http://roo.example", None),
+            ("roo.example:443", None),
+        ] {
+            assert_eq!(dashboard_at(url).map(|target| target.address).as_deref(), expected, "{url}");
+        }
+    }
+}
