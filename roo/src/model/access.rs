@@ -39,6 +39,8 @@ pub(crate) struct Caller {
     /// Key prefixes; the empty one matches every key.
     pub(crate) read: Vec<String>,
     pub(crate) write: Vec<String>,
+    /// Hosts whose routes it may also read and write.
+    pub(crate) hosts: Vec<String>,
     /// When the session ends at the latest.
     pub(crate) expires: Option<Time>,
 }
@@ -150,6 +152,12 @@ impl PermissionName {
 pub(crate) struct NewToken {
     #[schemars(extend("pattern" = "^[A-Za-z0-9._-]{1,64}$"))]
     pub(crate) name: String,
+    /// Hosts whose routes it may read and write, such as `shop.example` or `*.preview.example`.
+    #[serde(default)]
+    pub(crate) hosts: Vec<String>,
+    /// Sites that it may publish, roll back and remove.
+    #[serde(default)]
+    pub(crate) sites: Vec<String>,
     /// Key prefixes; the empty one matches every key.
     #[serde(default)]
     pub(crate) read: Vec<String>,
@@ -175,6 +183,9 @@ pub(crate) struct TokenCreated {
 #[serde(default)]
 pub(crate) struct Token {
     pub(crate) name: String,
+    pub(crate) hosts: Vec<String>,
+    pub(crate) sites: Vec<String>,
+    /// Key prefixes, besides those of `hosts` and `sites`.
     pub(crate) read: Vec<String>,
     pub(crate) write: Vec<String>,
     pub(crate) admin: bool,

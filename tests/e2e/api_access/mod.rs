@@ -1,6 +1,7 @@
 //! Access to the API: the lock, every route as every kind of caller, and the cost of its inputs.
 
 mod callers;
+mod hosts;
 mod lock;
 mod scopes;
 

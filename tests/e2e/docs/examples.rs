@@ -34,6 +34,7 @@ pages! {
     cache: "docs/how-to/cache.md",
     customer_domains: "docs/how-to/customer-domains.md",
     dashboard: "docs/how-to/dashboard.md",
+    deploy_from_ci: "docs/how-to/deploy-from-ci.md",
     dispatch: "docs/how-to/dispatch.md",
     dns_and_prometheus: "docs/how-to/dns-and-prometheus.md",
     dns_providers: "docs/how-to/dns-providers.md",

@@ -96,7 +96,12 @@ fn check_command(command: &str) -> Result<()> {
         ensure!(!is_curl || !is_virtual || is_pinned, "curl would look up `{host}`");
     }
     for pair in arguments.windows(2).filter(|pair| ["--addr", "ROO_ADDR", "--peers"].contains(&pair[0])) {
-        ensure!(pair[1].split(',').all(is_own_port), "`{}` is not a loopback address with a port of the test", pair[1]);
+        let addresses = pair[1].trim_start_matches("https://");
+        ensure!(
+            addresses.split(',').all(is_own_port),
+            "`{}` is not a loopback address with a port of the test",
+            pair[1]
+        );
     }
     let has_target = command.contains("://") || command.contains("localhost:");
     ensure!(!is_curl || has_target, "curl has no loopback URL");

@@ -6,6 +6,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod browser;
+pub(crate) mod hosts;
 pub(crate) mod lock;
 mod recheck;
 pub(crate) mod refusals;

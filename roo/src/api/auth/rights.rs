@@ -8,6 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 
+use super::hosts::Hosts;
 use super::session::Session;
 use crate::api::ApiError;
 use crate::store::keys;
@@ -86,6 +87,8 @@ pub(crate) struct Rights {
     pub(crate) limits_lists: bool,
     pub(crate) read: Scope,
     pub(crate) write: Scope,
+    /// Their routes may be read and written, besides the keys in `read` and `write`.
+    pub(crate) hosts: Hosts,
     /// May do what concerns the whole node or cluster.
     pub(crate) admin: bool,
     /// May be given certificates with their private keys. Nothing else includes this.
@@ -121,6 +124,7 @@ impl Rights {
             limits_lists: false,
             read: Scope::All,
             write: Scope::All,
+            hosts: Hosts::default(),
             admin: true,
             export: false,
             root: false,
@@ -164,7 +168,7 @@ impl Rights {
 
     /// Whether the value under `key` may be seen.
     pub(crate) fn may_read(&self, key: &str) -> bool {
-        self.read.holds(key)
+        self.read.holds(key) || self.hosts.has_key(key)
     }
 
     /// Whether the caller has neither a token nor a session.
@@ -199,7 +203,13 @@ impl Rights {
 
     /// Whether `key` may be written and deleted. The host `*` gets the requests for all names, so no prefix grants it.
     pub(crate) fn may_write(&self, key: &str) -> bool {
-        self.write.holds(key) && (self.admin || !keys::is_of_catch_all(key))
+        (self.write.holds(key) || self.hosts.has_key(key)) && (self.admin || !keys::is_of_catch_all(key))
+    }
+
+    /// Customer domains give a route the requests of other names, so the right to write that route by `--host` does not
+    /// include them.
+    pub(crate) fn may_add_domains(&self, route_key: &str) -> bool {
+        self.write.holds(route_key)
     }
 
     /// # Errors
@@ -221,7 +231,8 @@ impl Rights {
     /// # Errors
     /// What to answer to somebody who may write no key at all.
     pub(crate) fn check_write_any(&self) -> Result<(), ApiError> {
-        if self.write == Scope::none() { Err(self.refusal("write anything")) } else { Ok(()) }
+        let may_write_any = self.write != Scope::none() || !self.hosts.is_empty();
+        if may_write_any { Ok(()) } else { Err(self.refusal("write anything")) }
     }
 
     /// # Errors

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
 
+use super::hosts::Hosts;
 use crate::api::{Rights, Scope};
 use crate::model::Time;
 use crate::model::access::Token;
@@ -52,6 +53,9 @@ pub(crate) struct Grant {
     /// Keys that begin with one of these may be written and deleted.
     #[serde(default)]
     pub(crate) write: Vec<String>,
+    /// Their routes may be read and written. Releases up to 0.11.0 refuse a token that has this field.
+    #[serde(default, skip_serializing_if = "Hosts::is_empty")]
+    pub(crate) hosts: Hosts,
     /// Everything, also what concerns the node and the cluster.
     #[serde(default)]
     pub(crate) admin: bool,
@@ -71,9 +75,9 @@ pub(crate) enum TokenError {
     ReservedName { name: String },
     #[error("a prefix has at most {} bytes, as a key does", roo_kv::KEY_BYTES_MAX)]
     LongPrefix,
-    #[error("a token needs at least one permission: read, write, admin or export")]
+    #[error("a token needs at least one permission: a host, a site, read, write, admin or export")]
     NoRight,
-    #[error("a token has at most {PREFIXES_MAX} prefixes to read and as many to write")]
+    #[error("a token has at most {PREFIXES_MAX} prefixes to read, as many to write, and as many hosts")]
     TooManyPrefixes,
     #[error("the token's TTL is too long")]
     BadTtl,
@@ -185,15 +189,39 @@ impl TokenBook {
     pub(crate) fn rows(&self) -> Vec<Token> {
         let now = clock::now().as_second();
         let row = |Known { name, record, .. }: &Known| {
-            let Grant { read, write, admin, export } = record.grant.clone();
+            let Grant { mut read, mut write, hosts, admin, export } = record.grant.clone();
+            let hosts = hosts.as_slice().to_vec();
+            let sites = take_sites(&mut read, &mut write);
             let state = if record.end().is_some_and(|expires| now >= expires) { "expired" } else { "valid" };
             let (created, expires) = (date(record.created), record.end().map(date));
-            Token { name: name.clone(), read, write, admin, export, created, expires, state: state.to_owned() }
+            Token {
+                name: name.clone(),
+                hosts,
+                sites,
+                read,
+                write,
+                admin,
+                export,
+                created,
+                expires,
+                state: state.to_owned(),
+            }
         };
         let mut rows: Vec<Token> = self.tokens.borrow().values().map(row).collect();
         rows.sort_by(|a, b| a.name.cmp(&b.name));
         rows
     }
+}
+
+/// A site is stored as its prefix in both lists. Removes such prefixes, and returns the names of their sites.
+fn take_sites(read: &mut Vec<String>, write: &mut Vec<String>) -> Vec<String> {
+    let in_both = read.iter().filter(|prefix| write.contains(prefix));
+    let sites: Vec<_> = in_both.filter_map(|prefix| keys::site_of_prefix(prefix)).collect();
+
+    let prefixes: Vec<_> = sites.iter().map(keys::site_prefix).collect();
+    read.retain(|prefix| !prefixes.contains(prefix));
+    write.retain(|prefix| !prefixes.contains(prefix));
+    sites.iter().map(ToString::to_string).collect()
 }
 
 /// Stores the end of tokens that have outlived their TTL before their date, so that a restart does not revive them.
@@ -257,10 +285,10 @@ fn check(name: &str, grant: &Grant) -> Result<(), TokenError> {
     if is_reserved(name) {
         return Err(TokenError::ReservedName { name: name.to_owned() });
     }
-    if grant.read.is_empty() && grant.write.is_empty() && !grant.admin && !grant.export {
+    if grant.read.is_empty() && grant.write.is_empty() && grant.hosts.is_empty() && !grant.admin && !grant.export {
         return Err(TokenError::NoRight);
     }
-    if grant.read.len().max(grant.write.len()) > PREFIXES_MAX {
+    if grant.read.len().max(grant.write.len()).max(grant.hosts.as_slice().len()) > PREFIXES_MAX {
         return Err(TokenError::TooManyPrefixes);
     }
     if grant.read.iter().chain(&grant.write).any(|prefix| prefix.len() > roo_kv::KEY_BYTES_MAX) {
@@ -294,12 +322,12 @@ fn open(vault: &Vault, key: &Key, value: &[u8]) -> Result<Record, String> {
 fn known(key: &Key, record: &Record, revision: Revision) -> Option<(Digest, Known)> {
     let name = key.as_str().strip_prefix(keys::TOKEN_PREFIX)?;
     let digest = URL_SAFE_NO_PAD.decode(&record.digest).ok()?.try_into().ok()?;
-    let Grant { read, write, admin, export } = &record.grant;
+    let Grant { read, write, hosts, admin, export } = &record.grant;
     // Earlier releases stored tokens under reserved names.
     let who = if is_reserved(name) { format!("token:{name}") } else { name.to_owned() };
     let rights = match admin {
         true => Rights::all(&who),
-        false => Rights::within(&who, Scope::of(read), Scope::of(write)),
+        false => Rights { hosts: hosts.clone(), ..Rights::within(&who, Scope::of(read), Scope::of(write)) },
     };
     let rights = rights.with_export(*export);
     Some((digest, Known { name: name.to_owned(), record: record.clone(), revision, rights }))
@@ -336,6 +364,12 @@ mod tests {
         let admin = book("roo_x", Grant { admin: true, ..Grant::default() }, None);
         assert!(admin.rights_at("roo_x", AT).is_some_and(|rights| rights.may_read("b")));
         assert!(admin.rights_at("roo_y", AT).is_none());
+    }
+
+    #[test]
+    fn a_token_without_hosts_is_stored_as_earlier_releases_read_it() {
+        let grant = Grant { read: vec!["a/".to_owned()], ..Grant::default() };
+        assert_eq!(json!(grant), json!({ "read": ["a/"], "write": [], "admin": false }));
     }
 
     #[test]

@@ -25,9 +25,9 @@ paths:
       operationId: addToken
       summary: create
       x-access: admin
-      requestBody: {required: true, json: {$ref: NewToken, examples: [{name: shop, read: [shop/], write: [shop/], admin: false, export: false, ttl: 90d}]}}
+      requestBody: {required: true, json: {$ref: NewToken, examples: [{name: shop, hosts: [shop.example], sites: [shop], read: [shop/], write: [shop/], admin: false, export: false, ttl: 90d}]}}
       responses: {"201": {description: The only response that has the token., json: {$ref: TokenCreated}}}
-      x-errors: {"400": [bad-token], "403": [export-not-allowed], "409": [token-exists]}
+      x-errors: {"400": [bad-token], "403": [export-not-allowed], "409": [token-exists, feature-level]}
   /roo/v1/tokens/{name}:
     parameters: [{name: name, in: path, required: true, schema: {type: string}}]
     delete:

@@ -9,6 +9,7 @@ declare namespace Api {
     admin: boolean;
     read: string[];
     write: string[];
+    hosts: string[];
   }
 
   interface Member {

@@ -58,6 +58,8 @@ declare namespace Api {
 
   interface Token {
     name: string;
+    hosts: string[];
+    sites: string[];
     read: string[];
     write: string[];
     admin: boolean;

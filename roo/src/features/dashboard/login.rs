@@ -39,6 +39,7 @@ fn describe(api: &Api, rights: &Rights) -> Json<access::Caller> {
         api_locked: api.lock.is_locked(),
         read: prefixes(&rights.read),
         write: prefixes(&rights.write),
+        hosts: rights.hosts.as_slice().to_vec(),
         expires: expires.map(Time::from),
     })
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Expect, ReadLevel};
-use roo_route::{HostName, HostPattern, RuleKey, Scheme};
+use roo_route::{HostName, HostPattern, RuleKey, Scheme, ShellWord};
 use serde::Deserialize;
 
 use super::parents::foreign_parent;
@@ -105,6 +105,11 @@ async fn put(
     let NewDomain { route } = json::parse(&body).map_err(|error| bad_domain(format!("invalid domain: {error}")))?;
     let host = host_of(&route)?;
     rights.check_write(&scope(&host))?;
+    if !rights.may_add_domains(&scope(&host)) {
+        let message = "a token for hosts may not add customer domains";
+        let hint = format!("use a token from `roo token add NAME --read {0} --write {0}`", ShellWord(&scope(&host)));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "not-allowed", message).hint(hint));
+    }
     check_syntax(&name).map_err(|why| bad_domain(format!("{name} cannot get a certificate: {why}")))?;
     api.check_put(keys::DOMAIN_PREFIX)?;
 

@@ -43,9 +43,10 @@ use roo_proxy::{Control, ProblemCandidates};
 use serde::{Deserialize, Serialize};
 
 use super::Feature;
-use crate::api::Api;
+use crate::api::auth::hosts::Hosts;
 use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
+use crate::api::{Api, Rights};
 use crate::config::machine;
 use crate::context::Context;
 use crate::context::problems::Problems;
@@ -161,25 +162,33 @@ pub(crate) enum Selection {
     /// The rules that start with one of these.
     Prefixes(Vec<String>),
     Rule(String),
+    /// As `Prefixes`, and the rules of these hosts. Nodes below [`Hosts::LEVEL`] cannot decode it.
+    PrefixesAndHosts(Vec<String>, Hosts),
 }
 
 impl Selection {
-    /// The routes that a token with these key prefixes may read; `None` stands for every key.
-    pub(crate) fn readable(key_prefixes: Option<Vec<String>>) -> Self {
-        match key_prefixes {
+    /// The routes that the caller may read.
+    pub(crate) fn readable(rights: &Rights) -> Self {
+        match rights.read.prefixes() {
             Some(prefixes) if !prefixes.iter().any(|prefix| keys::ROUTE_PREFIX.starts_with(prefix.as_str())) => {
                 let of_rules = prefixes.iter().filter_map(|prefix| prefix.strip_prefix(keys::ROUTE_PREFIX));
-                Self::Prefixes(of_rules.map(str::to_owned).collect())
+                let of_rules = of_rules.map(str::to_owned).collect();
+                match rights.hosts.is_empty() {
+                    true => Self::Prefixes(of_rules),
+                    false => Self::PrefixesAndHosts(of_rules, rights.hosts.clone()),
+                }
             }
             _ => Self::All,
         }
     }
 
     fn includes(&self, rule: &str) -> bool {
+        let has_prefix = |prefixes: &[String]| prefixes.iter().any(|prefix| rule.starts_with(prefix.as_str()));
         match self {
             Self::All => true,
-            Self::Prefixes(prefixes) => prefixes.iter().any(|prefix| rule.starts_with(prefix.as_str())),
+            Self::Prefixes(prefixes) => has_prefix(prefixes),
             Self::Rule(own) => own == rule,
+            Self::PrefixesAndHosts(prefixes, hosts) => has_prefix(prefixes) || hosts.has_rule(rule),
         }
     }
 }

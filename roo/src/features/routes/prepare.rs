@@ -34,6 +34,8 @@ pub(crate) enum Refusal {
     AvoidsLogin(Box<RuleKey>, PolicyName),
     #[error("only an administrator may serve {0:?}, since a route has its files in `accel_redirect`")]
     PublishesDownloads(PathBuf),
+    #[error("a token for hosts may not change `domains.ask`, which takes the requests of other names")]
+    AsksForDomains,
 }
 
 /// Returns the document that the write replaces, with its secrets, or null. `None` skips the checks that need it.
@@ -137,6 +139,15 @@ impl Writer {
 }
 
 impl Prepared {
+    /// For a writer that may not add customer domains. It may keep the `domains` of the `stored` document.
+    pub(crate) fn check_keeps_domains(&self, stored: &Value) -> Result<(), Refusal> {
+        let asks = self.route.settings().domains.ask.is_some();
+        if asks && value::document(&self.route)["domains"] != stored["domains"] {
+            return Err(Refusal::AsksForDomains);
+        }
+        Ok(())
+    }
+
     /// The value to store. That is the user's `text` if it has no secrets and every node reads it as this route.
     pub(crate) fn seal(&self, vault: &Vault, key: &Key, text: Option<Bytes>) -> Result<Bytes, SealError> {
         let is_same = |text: &Bytes| Route::parse(text).is_ok_and(|read| read == self.route);

@@ -1,7 +1,7 @@
 title: Sites
 intro: |
   To publish a [site](../how-to/static-sites.md), send its manifest. While the response is 202, upload the `missing` chunks and send it again.
-  A token needs the prefix `com.roo.site:<name>:`.
+  A token needs the site in its `sites`.
 paths:
   /roo/v1/sites:
     get:

@@ -149,6 +149,12 @@ pub(crate) fn site_prefix(name: &SiteName) -> String {
     format!("{SITE_PREFIX}{name}:")
 }
 
+/// The site whose [`site_prefix`] is exactly `prefix`.
+pub(crate) fn site_of_prefix(prefix: &str) -> Option<SiteName> {
+    let name = prefix.strip_prefix(SITE_PREFIX)?.strip_suffix(':')?.parse().ok()?;
+    (site_prefix(&name) == prefix).then_some(name)
+}
+
 /// The key of the versions of a site.
 pub(crate) fn site(name: &SiteName) -> Key {
     known(format!("{}versions", site_prefix(name)))

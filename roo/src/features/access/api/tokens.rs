@@ -3,14 +3,17 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
+use roo_route::files::SiteName;
 
 use super::Shared;
+use crate::api::auth::hosts::Hosts;
 use crate::api::auth::token_cache::{self, Grant, TokenError};
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, Json, Rights};
 use crate::input::json::{self, JsonDuration};
 use crate::model::access::{NewToken, Token, TokenCreated};
 use crate::model::{DONE, Done};
+use crate::store::keys;
 
 const BODY_BYTES_MAX: usize = 2 << 20;
 
@@ -26,7 +29,7 @@ pub(crate) async fn add(
     body: Body,
 ) -> Result<(StatusCode, HeaderMap, Json<TokenCreated>), ApiError> {
     let body = api.transit.receive(body, "a token request", BODY_BYTES_MAX).await?;
-    let NewToken { name, read, write, admin, export, ttl } = json::parse(&body)
+    let NewToken { name, hosts, sites, mut read, mut write, admin, export, ttl } = json::parse(&body)
         .map_err(|error| ApiError::bad_request("bad-token", format!("invalid token request: {error}")))?;
     let ttl = ttl.map(|JsonDuration(ttl)| ttl);
     if ttl.is_some_and(|ttl| ttl.is_zero()) {
@@ -38,7 +41,18 @@ pub(crate) async fn add(
     if export {
         rights.check_grant_export()?;
     }
-    let grant = Grant { read, write, admin, export };
+
+    let hosts = Hosts::parse(&hosts).map_err(|error| ApiError::bad_request("bad-token", error))?;
+    if !hosts.is_empty() {
+        api.require_level(Hosts::LEVEL)?;
+    }
+    for site in sites {
+        let site = site.parse::<SiteName>().map_err(|error| ApiError::bad_request("bad-token", error.to_string()))?;
+        read.push(keys::site_prefix(&site));
+        write.push(keys::site_prefix(&site));
+    }
+
+    let grant = Grant { read, write, hosts, admin, export };
     let (token, revision) = token_cache::add(&api.store, &api.vault, &name, grant, ttl).await?;
     api.policy.tokens.wait_added(revision).await;
     Ok((StatusCode::CREATED, revision_header(revision), Json(TokenCreated { name, token })))

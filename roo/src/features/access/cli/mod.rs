@@ -12,7 +12,7 @@ pub(super) const EXAMPLES: &[Examples] = &[
     ("api unlock", &["roo api unlock"]),
     ("session revoke", &["roo session revoke ann@shop.example"]),
     ("token", &["roo token --data-dir /var/lib/roo"]),
-    ("token add", &["roo token add deploy --write com.roo.host:shop.example: --ttl 90d"]),
+    ("token add", &["roo token add deploy --host shop.example --ttl 90d"]),
     ("token ls", &["roo token ls"]),
     ("token rm", &["roo token rm deploy"]),
     ("secret rotate", &["roo secret rotate --to new-secret"]),

@@ -13,7 +13,6 @@ use crate::cli::response::{Response, cells};
 use crate::config::{Process, api_token, data_dir_token, secret_from_flag};
 use crate::error::Failure;
 use crate::model::access::{Token, TokenCreated};
-use crate::store::keys;
 
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -34,6 +33,9 @@ enum Command {
     Add {
         /// The token's name: letters, digits, dots, dashes and underscores
         name: String,
+        /// Hosts whose routes it may read and write, such as shop.example or '*.preview.example'
+        #[arg(long, value_name = "HOST", num_args = 1..)]
+        host: Vec<String>,
         /// Key prefixes that it may read; '' for all
         #[arg(long, value_name = "PREFIX", num_args = 1..)]
         read: Vec<String>,
@@ -91,7 +93,7 @@ fn print_root(args: &Args) -> Result<(), Failure> {
 
 async fn call(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::Add { name, read, write, site, admin, export, ttl, client } => {
+        Command::Add { name, host, read, write, site, admin, export, ttl, client } => {
             // Only the root token may grant exports, also on a node that lets callers in without a token.
             let mut client = client.clone();
             if *export
@@ -101,19 +103,33 @@ async fn call(command: &Command) -> Result<(), Failure> {
                 client.give_token(token);
             }
 
-            let sites: Vec<String> = site.iter().map(keys::site_prefix).collect();
-            let [read, write] = [read, write].map(|prefixes| [&prefixes[..], &sites[..]].concat());
-            let wanted = json!({
+            let mut wanted = json!({
                 "name": name, "read": read, "write": write, "admin": admin, "export": export, "ttl": ttl,
             });
+            // A node of 0.11.0 refuses these fields even if they are empty.
+            if !host.is_empty() {
+                wanted["hosts"] = json!(host);
+            }
+            if !site.is_empty() {
+                wanted["sites"] = site.iter().map(ToString::to_string).collect();
+            }
+
             let answer = client.send(Method::POST, "/roo/v1/tokens", Bytes::from(wanted.to_string())).await?;
             client.print(&Response::parse(&answer)?, |TokenCreated { token, .. }| println!("{token}"));
             client.report(format_args!("added token {name}; save it now, it is not shown again"));
             Ok(())
         }
         Command::Ls(client) => {
-            let row = |it: &Token| cells![it.name, it.read, it.write, it.admin, it.export, it.expires, it.state];
-            client.table("/roo/v1/tokens", &["NAME", "READ", "WRITE", "ADMIN", "EXPORT", "EXPIRES", "STATE"], row).await
+            let row = |it: &Token| {
+                cells![it.name, it.hosts, it.sites, it.read, it.write, it.admin, it.export, it.expires, it.state]
+            };
+            client
+                .table(
+                    "/roo/v1/tokens",
+                    &["NAME", "HOSTS", "SITES", "READ", "WRITE", "ADMIN", "EXPORT", "EXPIRES", "STATE"],
+                    row,
+                )
+                .await
         }
         Command::Rm { name, client } => {
             let answer = client.send(Method::DELETE, &format!("/roo/v1/tokens/{}", escape(name)), Bytes::new()).await?;

@@ -247,7 +247,7 @@ async fn page(
         Some(limit) => limit,
     };
     let after = query.cursor.filter(|cursor| !cursor.is_empty()).map(Key::try_from).transpose()?;
-    let scan = Scan { prefix: prefix.clone(), after, limit, only: rights.read.prefixes() };
+    let scan = Scan { prefix: prefix.clone(), after, limit, only: readable_prefixes(&api, rights) };
     let page = api.store.scan(scan, query.level.into()).await?;
     let cursor = page.entries.last().filter(|_| page.more).map(|(key, _)| key.to_string());
     let result = |key: &Key, entry: &Entry| match query.meta {
@@ -257,6 +257,17 @@ async fn page(
     let results = page.entries.iter().map(|(key, entry)| (key.to_string(), result(key, entry))).collect();
     let body = KeyPage { results, query: prefix, revision: page.revision.0, cursor };
     Ok((revision_header(page.revision), Json(body)).into_response())
+}
+
+/// `None` if the caller may read every key. A wildcard host is no key prefix, so the routes of a token's hosts are named one by one.
+fn readable_prefixes(api: &RoutesApi, rights: &Rights) -> Option<Vec<String>> {
+    let mut prefixes = rights.read.prefixes()?;
+    if !rights.hosts.is_empty() {
+        let state = api.routes.state();
+        let routes = state.routes.iter().map(|(key, _)| key.as_str());
+        prefixes.extend(routes.filter(|key| rights.hosts.has_key(key)).map(str::to_owned));
+    }
+    Some(prefixes)
 }
 
 fn absent(key: &Key, revision: Revision) -> ApiError {

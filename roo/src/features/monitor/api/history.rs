@@ -34,7 +34,7 @@ pub(crate) async fn show(
     let rule = Some(rule.trim()).filter(|rule| !rule.is_empty());
     let target = rule.map(requests::parse_target).transpose()?;
 
-    let readable = Selection::readable(rights.read.prefixes());
+    let readable = Selection::readable(&rights);
     let needs_target = !exact || readable != Selection::All;
     let scope = match &target {
         _ if !exact => readable,

@@ -25,7 +25,7 @@ const PAGE_MAX: usize = 200;
 
 /// `GET /roo/v1/traffic`: of the routes that the caller may read.
 pub(crate) async fn traffic(State(api): Shared, rights: Rights) -> Json<Traffic> {
-    Json(api.monitor.traffic(Selection::readable(rights.read.prefixes())).await)
+    Json(api.monitor.traffic(Selection::readable(&rights)).await)
 }
 
 /// `GET /roo/v1/traffic/{rule}`.
@@ -44,7 +44,7 @@ pub(crate) async fn instances(State(api): Shared, rights: Rights, path: InPath) 
 
 /// `GET /roo/v1/attention`.
 pub(crate) async fn attention(State(api): Shared, rights: Rights) -> Json<Findings> {
-    let mut findings = api.monitor.attention(&Selection::readable(rights.read.prefixes())).await;
+    let mut findings = api.monitor.attention(&Selection::readable(&rights)).await;
     findings.retain(|finding| may_see(&rights, &finding.check, finding.subject.as_deref()));
     Json(findings.into())
 }

@@ -33,7 +33,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
         reason,
         ..Readiness::default()
     };
-    Ok(Json(match api.monitor.readiness(&target, Selection::readable(rights.read.prefixes())).await {
+    Ok(Json(match api.monitor.readiness(&target, Selection::readable(&rights)).await {
         Ok(Ready { verified, warnings }) => {
             let (checked, rule) = verified.map(|(verified, rule)| (name_of(verified), rule)).unzip();
             Readiness { checked, rule, warnings, ..base(Readiness::READY, None) }

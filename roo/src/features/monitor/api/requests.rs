@@ -80,7 +80,7 @@ fn filter(api: &MonitorApi, rights: &Rights, rule: &str, status: &str, client: &
     }
     let rule = Some(rule.trim()).filter(|rule| !rule.is_empty());
     Ok(Filter {
-        scope: Selection::readable(rights.read.prefixes()),
+        scope: Selection::readable(rights),
         target: rule.map(|rule| target(api, rights, rule)).transpose()?,
         statuses: filter::statuses(status).map_err(bad_query)?,
         clients: filter::clients(client).map_err(bad_query)?,

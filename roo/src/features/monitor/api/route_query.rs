@@ -107,7 +107,7 @@ impl<'a> Listing<'a> {
         query.check_paging()?;
         let mut listing = Self {
             state: api.routes.state(),
-            scope: Selection::readable(rights.read.prefixes()),
+            scope: Selection::readable(rights),
             statuses: None,
             scores: None,
             rights,

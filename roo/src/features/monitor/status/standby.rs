@@ -39,7 +39,7 @@ fn own_answer(monitor: &Monitor, selection: &Selection) -> Answer {
     let state = monitor.routes.state();
     let rules = match selection {
         // Every rule with a standby is among them.
-        Selection::All => Rules::WithProblems,
+        Selection::All | Selection::PrefixesAndHosts(..) => Rules::WithProblems,
         Selection::Prefixes(prefixes) => {
             Rules::named(prefixes.iter().flat_map(|prefix| state.under(prefix)).map(|(key, _)| rule_in(key)))
         }

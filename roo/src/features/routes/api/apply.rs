@@ -145,6 +145,10 @@ impl Caller for ApiCaller {
         self.rights.may_write(key.as_str())
     }
 
+    fn may_add_domains(&self, key: &Key) -> bool {
+        self.rights.may_add_domains(key.as_str())
+    }
+
     fn before_write(&self, success: Vec<Op>) {
         if let Some(steps) = &self.steps {
             steps.begin(&Txn { success, ..Txn::default() });

@@ -62,6 +62,9 @@ pub(super) async fn validate(
     let allowed = writer.check_login(&state.table, rule).and(writer.check_directory(&state.table, route.directory()));
     let prepared = allowed.and_then(|()| routes::prepare(writer, rule, route));
     let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
+    if !rights.may_add_domains(key.as_str()) {
+        prepared.check_keeps_domains(&stored()).map_err(|refusal| refused(rights, "bad-route", refusal))?;
+    }
     api.require_level(prepared.route.feature_level())?;
     new_users.add(&state, rule, &prepared.route)?;
     check_inheritance(state.table, rule, &prepared.route)?;
@@ -95,6 +98,8 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
         Refusal::AdminOnly(field) => rights.admin_only(field.path()),
         Refusal::AvoidsLogin(..) => ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string())
             .hint("write an HTTPS route, or ask for the host to be added to the policy's `except`"),
+        Refusal::AsksForDomains => ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string())
+            .hint("have an administrator set it; the token can then write the route with the same `domains`"),
         Refusal::PublishesDownloads(_) => {
             ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string()).hint("serve another directory")
         }

@@ -65,6 +65,10 @@ pub(crate) trait Caller: Send + Sync + 'static {
         true
     }
 
+    fn may_add_domains(&self, _: &Key) -> bool {
+        true
+    }
+
     /// Whether its routes replace those from labels. Labels never replace a route of a set.
     fn outranks_labels(&self) -> bool {
         false

@@ -65,11 +65,15 @@ export function mayWriteSome(prefix) {
 
 /** @param {string} rule */
 export function mayWriteRoute(rule) {
-  return mayWrite(ROUTE_PREFIX + rule);
+  const [host = ""] = rule.split(":");
+  const wildcard = host.replace(/^[^.]+\./, "*.");
+  return (
+    mayWrite(ROUTE_PREFIX + rule) || (auth.session?.hosts.some((own) => own === host || own === wildcard) ?? false)
+  );
 }
 
 export function mayAddRoutes() {
-  return mayWriteSome(ROUTE_PREFIX);
+  return mayWriteSome(ROUTE_PREFIX) || Boolean(auth.session?.hosts.length);
 }
 
 /** Whether all keys with this prefix may be read. @param {string} prefix */

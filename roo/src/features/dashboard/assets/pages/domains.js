@@ -5,12 +5,12 @@ import { icon } from "../components/icons.js";
 import { openForm, showToast } from "../components/overlays.js";
 import { cursorPager, PAGE_SIZE, table } from "../components/table.js";
 import { textField } from "../forms/inputs.js";
-import { call, url } from "../lib/api.js";
+import { call, ROUTE_PREFIX, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { counted } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { param } from "../lib/router.js";
-import { mayAddRoutes, mayWriteRoute } from "../lib/session.js";
+import { mayWriteRoute, mayWriteSome } from "../lib/session.js";
 
 /** @type {Record<string, [import("../components/basics.js").Tone, string]>} */
 const STATUSES = {
@@ -91,7 +91,7 @@ export function domainsPage() {
     cursorPager(resource, domains.length, next, total),
   ]);
   const statuses = Object.entries(STATUSES).map(([value, [, label]]) => [value, label]);
-  const add = mayAddRoutes() && button([icon("plus"), "Add domain"], openDomainForm, { class: "primary" });
+  const add = mayWriteSome(ROUTE_PREFIX) && button([icon("plus"), "Add domain"], openDomainForm, { class: "primary" });
   return [
     pageHeader("Customer domains", resource.data && counted(resource.data.total, "domain"), add),
     h("div.toolbar", segmented("Status", "status", [["", "All"], ...statuses])),

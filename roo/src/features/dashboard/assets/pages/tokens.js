@@ -33,7 +33,7 @@ function showOnce({ name, token }) {
 }
 
 function openTokenForm() {
-  const state = { name: "", read: "", write: "", ttl: "90d", admin: false };
+  const state = { name: "", hosts: "", sites: "", read: "", write: "", ttl: "90d", admin: false };
   /** @param {"read" | "write"} name @param {string} label @param {string} help */
   const scope = (name, label, help) => [
     textField(state, name, label, help, { rows: 2 }),
@@ -43,7 +43,7 @@ function openTokenForm() {
     ),
     ...items(state[name])
       .filter((prefix) => !prefix.startsWith("com.roo") && /^[\w*-]+(\.[\w-]+)+$/.test(prefix))
-      .map((host) => notice("warning", prose(`For the routes of this host, write \`${ROUTE_PREFIX}${host}:\`.`))),
+      .map((host) => notice("warning", prose(`For the routes of \`${host}\`, enter it under Hosts.`))),
   ];
   openForm({
     title: "Create a token",
@@ -57,18 +57,25 @@ function openTokenForm() {
         Object.assign(state, { admin }),
       ),
       !state.admin &&
-        scope(
-          "read",
-          "May read",
-          "Key prefixes, one per line. `com.roo.host:shop.` covers the routes of hosts that start with `shop.`",
-        ),
+        textField(state, "hosts", "Hosts", "It may read and change their routes. One per line.", {
+          rows: 2,
+          placeholder: "shop.example\n*.preview.example",
+        }),
+      !state.admin &&
+        textField(state, "sites", "Sites", "It may publish, roll back and remove them. One per line.", { rows: 2 }),
+      !state.admin && scope("read", "May read", "Other keys of the store, by their prefixes. One per line."),
       !state.admin && scope("write", "May write", "Key prefixes, one per line. Writing does not include reading."),
       textField(state, "ttl", "Expires after", "Such as `12h` or `90d`.", { placeholder: "Never" }),
     ],
     submit: async () => {
       const { name, admin, ttl } = state;
-      const scopes = admin ? {} : { read: items(state.read), write: items(state.write) };
-      const body = { name: name.trim(), admin, ttl: ttl.trim() || null, ...scopes };
+      const scopes = {
+        hosts: items(state.hosts),
+        sites: items(state.sites),
+        read: items(state.read),
+        write: items(state.write),
+      };
+      const body = { name: name.trim(), admin, ttl: ttl.trim() || null, ...(admin ? {} : scopes) };
       showOnce((await call("POST", "/roo/v1/tokens", { body })).data);
     },
   });
@@ -93,8 +100,8 @@ function revokeButton({ name }) {
 
 /** @param {Api.Token} token */
 function rights(token) {
-  const { admin, read, write } = token;
-  const scopes = Object.entries({ read, write }).flatMap(([verb, all]) =>
+  const { admin, hosts, sites, read, write } = token;
+  const scopes = Object.entries({ host: hosts, site: sites, read, write }).flatMap(([verb, all]) =>
     all.map((it) => tag(`${verb} ${it || "all"}`)),
   );
   const accent = { class: "accent" };

@@ -78,7 +78,7 @@ impl Query {
         match self.scope {
             Selection::All => true,
             Selection::Rule(_) => self.target.is_none(),
-            Selection::Prefixes(_) => false,
+            Selection::Prefixes(_) | Selection::PrefixesAndHosts(..) => false,
         }
     }
 

@@ -108,6 +108,12 @@ pub(super) fn plan(
     caller: &dyn Caller,
 ) -> Result<Plan, Error> {
     let desired = DesiredState::parse_for(caller.writer(), request, Some(&|key| current.document(key)))?;
+    for (key, (_, _, prepared)) in &desired.routes {
+        if !caller.may_add_domains(key) {
+            prepared.check_keeps_domains(&current.document(key)).map_err(Error::Refused)?;
+        }
+    }
+
     let policies: Policies =
         current.policies.keys().filter_map(|name| Some((name.clone(), current.policy(name)?))).collect();
     let mut planner = Planner {
