@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rpds::RedBlackTreeMapSync;
+
 use crate::address::Host;
 use crate::instance::{Instance, State};
 use crate::names::{InstanceId, NodeName, ServiceName};
@@ -17,12 +19,12 @@ pub struct Node {
     pub host: Host,
 }
 
-/// An immutable catalog. Two that are made of the same records are equal, in whatever order these came, and so is all
-/// that they answer.
+/// A catalog. A copy shares its services with the original. Two that are made of the same records are equal, in whatever
+/// order these came, and so is all that they answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    services: BTreeMap<ServiceName, Vec<Arc<Instance>>>,
-    nodes: BTreeMap<NodeName, Vec<Arc<Instance>>>,
+    services: RedBlackTreeMapSync<ServiceName, Vec<Arc<Instance>>>,
+    nodes: BTreeMap<NodeName, Host>,
 }
 
 impl Catalog {
@@ -32,22 +34,28 @@ impl Catalog {
     /// An instance that does not say where it runs is taken to run on the node whose address it has, if exactly one
     /// node has it.
     pub fn new(instances: impl IntoIterator<Item = Arc<Instance>>, nodes: impl IntoIterator<Item = Node>) -> Catalog {
-        let known: BTreeMap<NodeName, Host> = nodes.into_iter().map(|node| (node.name, node.host)).collect();
-        let mut unique: BTreeMap<ServiceName, BTreeMap<InstanceId, Arc<Instance>>> = BTreeMap::new();
+        let mut services: BTreeMap<ServiceName, Vec<Arc<Instance>>> = BTreeMap::new();
         for instance in instances {
-            unique.entry(instance.service.clone()).or_default().insert(instance.id.clone(), instance);
+            services.entry(instance.service.clone()).or_default().push(instance);
         }
-        let placed = |instance| placed(instance, &known);
-        let services: BTreeMap<ServiceName, Vec<Arc<Instance>>> =
-            unique.into_iter().map(|(name, of_it)| (name, of_it.into_values().map(placed).collect())).collect();
-        let mut nodes: BTreeMap<NodeName, Vec<Arc<Instance>>> =
-            known.keys().map(|name| (name.clone(), Vec::new())).collect();
-        for instance in services.values().flatten() {
-            if let Some(node) = &instance.node {
-                nodes.entry(node.clone()).or_default().push(instance.clone());
-            }
+
+        let nodes = nodes.into_iter().map(|node| (node.name, node.host)).collect();
+        let mut catalog = Catalog { nodes, ..Catalog::default() };
+        for (service, instances) in services {
+            catalog.set_service(service, instances);
         }
-        Catalog { services, nodes }
+        catalog
+    }
+
+    /// Replaces the instances of one service, by the rules of [`Catalog::new`].
+    pub fn set_service(&mut self, service: ServiceName, instances: impl IntoIterator<Item = Arc<Instance>>) {
+        let unique: BTreeMap<InstanceId, Arc<Instance>> = instances.into_iter().map(|it| (it.id.clone(), it)).collect();
+        if unique.is_empty() {
+            self.services.remove_mut(&service);
+        } else {
+            let instances = unique.into_values().map(|instance| placed(instance, &self.nodes)).collect();
+            self.services.insert_mut(service, instances);
+        }
     }
 
     /// The services that have an instance, by name, each with its instances by id.
@@ -67,10 +75,10 @@ impl Catalog {
         instances.get(place)
     }
 
-    /// The nodes, by name, each with what runs on it, by service and id. A node that is no member of the cluster is
-    /// among them if an instance says that it runs there.
-    pub fn nodes(&self) -> impl Iterator<Item = (&NodeName, &[Arc<Instance>])> {
-        self.nodes.iter().map(|(name, instances)| (name, instances.as_slice()))
+    /// The instances that run on a node, by service and id. The node need not be a member of the cluster.
+    pub fn on_node(&self, node: &str) -> impl Iterator<Item = &Arc<Instance>> {
+        let all = self.services.values().flatten();
+        all.filter(move |instance| instance.node.as_ref().is_some_and(|own| own.as_str() == node))
     }
 
     /// The instance of a service that a key belongs to, by rendezvous hash among those that take requests; the same on

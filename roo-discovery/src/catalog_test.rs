@@ -50,10 +50,11 @@ fn nodes_show_what_runs_on_them() {
     ];
     let nodes = [node("one", "10.0.0.1"), node("two", "10.0.0.2"), node("a", "10.0.0.3"), node("b", "10.0.0.3")];
     let catalog = Catalog::new(instances.into_iter().map(Arc::new), nodes);
-    let on: Vec<_> = catalog.nodes().map(|(name, instances)| (name.as_str(), ids(instances))).collect();
     let expected =
         [("a", vec![]), ("b", vec![]), ("far", vec!["said"]), ("one", vec!["here", "here"]), ("two", vec![])];
-    assert_eq!(on, expected);
+    for (name, ids) in expected {
+        assert_eq!(catalog.on_node(name).map(|instance| instance.id.as_str()).collect::<Vec<_>>(), ids, "{name}");
+    }
     let node_of = |service: &str, id: &str| catalog.instance(service, id).unwrap().node.clone();
     assert_eq!(node_of("web", "here").unwrap().as_str(), "one");
     assert_eq!(node_of("web", "shared"), None, "two nodes have this address");

@@ -87,6 +87,16 @@ impl Control {
     /// Swaps the services; the next request sees them. An endpoint that is gone gets nothing new from here on.
     pub fn set_services(&self, services: ServiceTable) {
         self.0.services.store(Arc::new(self.with_last_versions(services)));
+        self.services_changed();
+    }
+
+    /// Gives one service the endpoints, latency limits and stream ports that it has in `from`. Tasks and versions stay.
+    pub fn set_service(&self, service: &str, from: &ServiceTable) {
+        self.0.services.rcu(|services| Arc::new(services.with_service(service, from)));
+        self.services_changed();
+    }
+
+    fn services_changed(&self) {
         self.versions_changed();
         self.0.dispatch.retain(|service| self.0.has_service(service));
         self.0.scaled.changed.send_replace(());

@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use roo_route::{DestinationHost, Transport};
+use rpds::HashTrieMapSync;
 
 use versions::Versions;
 
-/// An immutable set of services. Swapped in whole by [`Control::set_services`](crate::Control::set_services).
+/// An immutable set of services. Swapped in whole by [`Control::set_services`](crate::Control::set_services). A copy shares
+/// its maps with the original.
 #[derive(Clone, Debug)]
 pub struct ServiceTable {
     endpoints: ByName,
@@ -20,17 +22,17 @@ pub struct ServiceTable {
     /// What they stood for when somebody last knew.
     former_tasks: ByName,
     /// What they stand for in the routes of some sources.
-    own_tasks: HashMap<String, OwnTasks>,
-    latency_limits: HashMap<String, LatencyLimits>,
+    own_tasks: Arc<HashMap<String, OwnTasks>>,
+    latency_limits: HashTrieMapSync<String, LatencyLimits>,
     /// By service and transport.
-    stream_ports: HashMap<String, Vec<(Transport, u16)>>,
+    stream_ports: HashTrieMapSync<String, Vec<(Transport, u16)>>,
     pub(crate) versions: Versions,
     pub(crate) is_loading: bool,
     /// Tells one table from another; never reused.
     generation: u64,
 }
 
-type ByName = HashMap<Arc<str>, Vec<Endpoint>>;
+type ByName = HashTrieMapSync<String, Vec<Endpoint>>;
 
 /// Limits on the time from a request to the headers of its response. A service with one prefers its fastest instances.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,17 +87,16 @@ pub struct Endpoint {
 impl ServiceTable {
     /// Builds a snapshot from names such as `shop`, in lower case, and their endpoints in the order of their turns.
     pub fn new(services: impl IntoIterator<Item = (String, Vec<Endpoint>)>) -> ServiceTable {
-        static GENERATION: AtomicU64 = AtomicU64::new(1);
         ServiceTable {
-            endpoints: by_name(services),
-            tasks: HashMap::new(),
-            former_tasks: HashMap::new(),
-            own_tasks: HashMap::new(),
-            latency_limits: HashMap::new(),
-            stream_ports: HashMap::new(),
+            endpoints: services.into_iter().collect(),
+            tasks: ByName::default(),
+            former_tasks: ByName::default(),
+            own_tasks: Arc::default(),
+            latency_limits: HashTrieMapSync::default(),
+            stream_ports: HashTrieMapSync::default(),
             versions: Versions::default(),
             is_loading: false,
-            generation: GENERATION.fetch_add(1, Ordering::Relaxed),
+            generation: next_generation(),
         }
     }
 
@@ -112,21 +113,21 @@ impl ServiceTable {
     /// One at the unspecified address is not there yet and is only waited for.
     #[must_use]
     pub fn with_tasks(self, tasks: impl IntoIterator<Item = (String, Vec<Endpoint>)>) -> ServiceTable {
-        ServiceTable { tasks: by_name(tasks), ..self }
+        ServiceTable { tasks: tasks.into_iter().collect(), ..self }
     }
 
     /// Adds tasks that nobody speaks for any more. They are asked while there are no others and no DNS server answers, as
     /// when the orchestrator, which is both, has died.
     #[must_use]
     pub fn with_former_tasks(self, tasks: impl IntoIterator<Item = (String, Vec<Endpoint>)>) -> ServiceTable {
-        ServiceTable { former_tasks: by_name(tasks), ..self }
+        ServiceTable { former_tasks: tasks.into_iter().collect(), ..self }
     }
 
     /// Says what names of tasks stand for in the routes of some sources ([`Route::source`](roo_route::Route::source), in lower case):
     /// for some of the tasks that are called so. In all other routes they stand for all.
     #[must_use]
     pub fn with_own_tasks(self, own: impl IntoIterator<Item = (String, OwnTasks)>) -> ServiceTable {
-        ServiceTable { own_tasks: own.into_iter().collect(), ..self }
+        ServiceTable { own_tasks: Arc::new(own.into_iter().collect()), ..self }
     }
 
     /// Sets the latency limits of services, by their names in lower case.
@@ -139,9 +140,22 @@ impl ServiceTable {
     #[must_use]
     pub fn with_stream_ports(mut self, ports: impl IntoIterator<Item = (String, Transport, u16)>) -> ServiceTable {
         for (service, transport, port) in ports {
-            self.stream_ports.entry(service).or_default().push((transport, port));
+            let mut own = self.stream_ports.get(&service).cloned().unwrap_or_default();
+            own.push((transport, port));
+            self.stream_ports.insert_mut(service, own);
         }
         self
+    }
+
+    /// A copy in which one service has the endpoints, latency limits and stream ports that it has in `from`.
+    pub(crate) fn with_service(&self, service: &str, from: &ServiceTable) -> ServiceTable {
+        ServiceTable {
+            endpoints: with_entry(&self.endpoints, service, &from.endpoints),
+            latency_limits: with_entry(&self.latency_limits, service, &from.latency_limits),
+            stream_ports: with_entry(&self.stream_ports, service, &from.stream_ports),
+            generation: next_generation(),
+            ..self.clone()
+        }
     }
 
     /// The port of a service for the transport of a destination's URL, if it has one of its own.
@@ -184,8 +198,21 @@ impl ServiceTable {
     }
 }
 
-fn by_name(services: impl IntoIterator<Item = (String, Vec<Endpoint>)>) -> ByName {
-    services.into_iter().map(|(name, endpoints)| (name.into(), endpoints)).collect()
+fn next_generation() -> u64 {
+    static GENERATION: AtomicU64 = AtomicU64::new(1);
+    GENERATION.fetch_add(1, Ordering::Relaxed)
+}
+
+/// `map` with the entry that `from` has for `service`, or without one.
+fn with_entry<V: Clone>(
+    map: &HashTrieMapSync<String, V>,
+    service: &str,
+    from: &HashTrieMapSync<String, V>,
+) -> HashTrieMapSync<String, V> {
+    match from.get(service) {
+        Some(value) => map.insert(service.to_owned(), value.clone()),
+        None => map.remove(service),
+    }
 }
 
 /// The name of the orchestrator's service that a host may be.
@@ -205,5 +232,29 @@ impl Endpoint {
 impl Default for ServiceTable {
     fn default() -> ServiceTable {
         ServiceTable::new([])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn service(name: &str, port: u16) -> (String, Vec<Endpoint>) {
+        let host = DestinationHost::Name("app".into());
+        (name.to_owned(), vec![Endpoint { host, port, weight: 1, stopping: false }])
+    }
+
+    #[test]
+    fn a_change_of_one_service_copies_no_other() {
+        let before = ServiceTable::new((0..1000).map(|number| service(&format!("s{number}"), 80)));
+        let before = before.with_stream_ports([("s1".to_owned(), Transport::Tcp, 82)]);
+        let after = before.with_service("s1", &ServiceTable::new([service("s1", 81)]));
+
+        let is_copied = |name: &&String| !std::ptr::eq(before.endpoints(name), after.endpoints(name));
+        assert_eq!(before.endpoints.keys().filter(is_copied).count(), 1);
+        assert_eq!(after.endpoints("s1")[0].port, 81);
+        assert_eq!(after.stream_port("s1", "tcp://s1"), None);
+        assert_ne!(after.generation(), before.generation());
+        assert!(!after.with_service("s1", &ServiceTable::default()).contains("s1"));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
 
 use roo_route::DestinationHost;
 
@@ -9,7 +10,7 @@ use super::{Endpoint, ServiceTable};
 
 /// By service. A version is the hash of its text.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Versions(HashMap<String, OfService>);
+pub(crate) struct Versions(Arc<HashMap<String, OfService>>);
 
 #[derive(Clone, Debug, Default)]
 struct OfService {
@@ -31,7 +32,7 @@ impl ServiceTable {
     pub fn with_versions(mut self, versions: impl IntoIterator<Item = (String, Endpoint, String)>) -> ServiceTable {
         for (service, endpoint, text) in versions {
             let version = version(&text);
-            let service = self.versions.0.entry(service).or_default();
+            let service = Arc::make_mut(&mut self.versions.0).entry(service).or_default();
             // The address of an instance that stops may already be its successor's.
             if endpoint.stopping {
                 service.by_host.entry(endpoint.host).or_insert(version);
@@ -66,7 +67,7 @@ impl Versions {
         if !self.runs(service)
             && let Some(last) = previous.0.get(service)
         {
-            self.0.insert(service.to_owned(), OfService { is_stopped: true, ..last.clone() });
+            Arc::make_mut(&mut self.0).insert(service.to_owned(), OfService { is_stopped: true, ..last.clone() });
         }
     }
 }

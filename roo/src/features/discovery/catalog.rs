@@ -6,11 +6,12 @@ mod guards;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roo_discovery::registry::Unstored;
-use roo_discovery::{Address, Catalog, Instance, Node, State};
+use roo_discovery::{Address, Catalog, Instance, Node, ServiceName, State};
 use roo_docker::Snapshot;
 use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Revision, Status, Store};
 use roo_proxy::{Control, LatencyLimits};
@@ -49,11 +50,22 @@ impl CatalogCache {
 /// Instances by key.
 type Records = BTreeMap<Key, Arc<Instance>>;
 
+fn of_service<'a>(
+    records: &'a Records,
+    service: &ServiceName,
+) -> impl Iterator<Item = (&'a Key, &'a Arc<Instance>)> + use<'a> {
+    let prefix = keys::service_prefix(service);
+    let rest = records.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+    rest.take_while(move |(key, _)| key.as_str().starts_with(&prefix))
+}
+
 /// The instances from which the catalog is built.
 #[derive(Default)]
 struct CatalogState {
     /// What is in the store.
     records: Records,
+    /// The keys of those that are tasks of the Swarm.
+    tasks: BTreeSet<Key>,
     /// The leases of those that are tasks or containers.
     leases: BTreeMap<Key, LeaseId>,
     /// Tasks of the Swarm for which nobody speaks any more. What they are, the DNS has to tell; it may have died with the
@@ -123,9 +135,11 @@ struct Inputs {
 }
 
 /// What must be updated after an input has changed.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 enum Outdated {
     Nothing,
+    /// Only these services, in the proxy and in the catalog.
+    Services(BTreeSet<ServiceName>),
     Proxy,
     ProxyAndCatalog,
 }
@@ -158,17 +172,20 @@ impl Publisher {
 
         while let Some(outdated) = self.next_change(&mut seen).await {
             let Some(revision) = self.revision else { continue };
-            if outdated == Outdated::Nothing {
-                continue;
-            }
 
             // The proxy first: what has left must not be sent anything once the catalog says so.
-            self.update_proxy(seen.node_id).await;
+            match &outdated {
+                Outdated::Nothing => continue,
+                Outdated::Services(services) => self.update_services_in_proxy(services),
+                Outdated::Proxy | Outdated::ProxyAndCatalog => self.update_proxy(seen.node_id).await,
+            }
             if let Some(loaded) = &self.loaded {
                 loaded.send_replace(revision);
             }
-            if outdated == Outdated::ProxyAndCatalog {
-                self.update_catalog(&seen.members);
+            match outdated {
+                Outdated::Services(services) => self.update_services_in_catalog(services),
+                Outdated::ProxyAndCatalog => self.update_catalog(&seen.members),
+                Outdated::Nothing | Outdated::Proxy => {}
             }
         }
     }
@@ -186,10 +203,7 @@ impl Publisher {
         let outdated = tokio::select! {
             // A confirmation holds only for the records that were written before it.
             biased;
-            batch = self.inputs.changes.next_all() => {
-                self.apply_stored(batch.ok()?);
-                Outdated::ProxyAndCatalog
-            }
+            batch = self.inputs.changes.next_all() => self.apply_stored(batch.ok()?),
             Ok(()) = self.inputs.unstored.changed() => {
                 self.apply_unstored();
                 Outdated::ProxyAndCatalog
@@ -209,14 +223,30 @@ impl Publisher {
         Some(outdated)
     }
 
-    fn apply_stored(&mut self, batch: Batch) {
+    fn apply_stored(&mut self, batch: Batch) -> Outdated {
         self.revision = Some(batch.revision);
-        self.state.apply(batch);
+        if let Some(services) = self.state.apply(batch)
+            && self.can_update_alone(&services)
+        {
+            return Outdated::Services(services);
+        }
 
         let in_use: BTreeSet<LeaseId> = self.state.leases.values().copied().collect();
         if *self.leases.borrow() != in_use {
             self.leases.send_replace(in_use);
         }
+        Outdated::ProxyAndCatalog
+    }
+
+    /// Whether nothing else depends on these services. A registration can give its port to Docker's service of the same name.
+    fn can_update_alone(&self, services: &BTreeSet<ServiceName>) -> bool {
+        let Some(published) = self.published.as_ref().filter(|_| !self.fallback.is_active()) else { return false };
+        let snapshots = [latest(self.inputs.services.as_ref()), latest(self.inputs.containers.as_ref())];
+        let is_in_docker = |service: &ServiceName| {
+            let mut known = snapshots.iter().flatten().flat_map(|snapshot| &snapshot.services);
+            known.any(|own| own.name.eq_ignore_ascii_case(service.as_str()))
+        };
+        !services.iter().any(|service| is_in_docker(service) || published.has_from_docker(service))
     }
 
     fn apply_unstored(&mut self) {
@@ -262,6 +292,23 @@ impl Publisher {
         }
     }
 
+    fn update_services_in_proxy(&mut self, services: &BTreeSet<ServiceName>) {
+        let Some(published) = &mut self.published else { return };
+        for service in services {
+            let table = published.update_service(service, &self.state, self.latency_defaults);
+            self.control.set_service(service.as_str(), &table);
+        }
+    }
+
+    fn update_services_in_catalog(&self, services: BTreeSet<ServiceName>) {
+        let mut catalog = self.catalog.borrow().as_deref().cloned().unwrap_or_default();
+        for service in services {
+            let instances = self.state.of_service(&service).map(|(_, instance)| instance.clone());
+            catalog.set_service(service, instances);
+        }
+        self.catalog.send_replace(Some(Arc::new(catalog)));
+    }
+
     fn update_catalog(&self, members: &[Member]) {
         let instances = self.state.unstored.values().chain(self.state.records.values()).cloned();
         let catalog = Catalog::new(instances, members.iter().filter_map(node));
@@ -281,7 +328,12 @@ fn log_fallback(before: Option<&Usable>, now: &Usable) {
 
 impl CatalogState {
     fn has_tasks(&self) -> bool {
-        !self.former.is_empty() || self.records.values().any(|instance| instance.source.as_str() == docker::SOURCE)
+        !self.former.is_empty() || !self.tasks.is_empty()
+    }
+
+    /// The stored instances come last, because they win.
+    fn of_service<'a>(&'a self, service: &ServiceName) -> impl Iterator<Item = (&'a Key, &'a Arc<Instance>)> + use<'a> {
+        of_service(&self.unstored, service).chain(of_service(&self.records, service))
     }
 
     /// Waits until `first_tasks_wait_until`, and clears it. Cancel safe.
@@ -291,33 +343,43 @@ impl CatalogState {
         self.first_tasks_wait_until = None;
     }
 
-    fn apply(&mut self, batch: Batch) {
+    /// Returns the services that have changed. `None` after a reset, or if a task or a container has changed.
+    fn apply(&mut self, batch: Batch) -> Option<BTreeSet<ServiceName>> {
         let had_no_tasks = !batch.reset && !self.has_tasks();
         if batch.reset {
             self.records.clear();
+            self.tasks.clear();
             self.leases.clear();
         }
 
+        // The old and the new values.
+        let mut changed: Vec<Arc<Instance>> = Vec::new();
         for event in batch.events {
             match event {
-                Event::Put { key, entry, .. } => match parse(&key, &entry) {
+                Event::Put { key, entry, .. } => match parse(&key, &entry).map(Arc::new) {
                     Ok(instance) => {
                         if instance.source.as_str() == docker::SOURCE {
                             self.former.clear();
+                            self.tasks.insert(key.clone());
+                        } else {
+                            self.tasks.remove(&key);
                         }
                         match entry.lease.filter(|_| docker::writes(instance.source.as_str())) {
                             Some(lease) => self.leases.insert(key.clone(), lease),
                             None => self.leases.remove(&key),
                         };
-                        self.records.insert(key, Arc::new(instance));
+                        changed.push(instance.clone());
+                        changed.extend(self.records.insert(key, instance));
                     }
                     Err(error) => {
                         tracing::warn!(%key, error, "a stored instance is invalid; keeping its previous value");
                     }
                 },
                 Event::Delete { key, expired, .. } => {
+                    self.tasks.remove(&key);
                     self.leases.remove(&key);
                     let gone = self.records.remove(&key);
+                    changed.extend(gone.clone());
                     let is_lost = |gone: &Arc<Instance>| expired && gone.source.as_str() == docker::SOURCE;
                     if let Some(lost) = gone.filter(is_lost).filter(|lost| lost.state == State::Up) {
                         self.former.insert(key, lost);
@@ -329,6 +391,9 @@ impl CatalogState {
         if had_no_tasks && self.has_tasks() {
             self.first_tasks_wait_until = Some(Instant::now() + FIRST_CONFIRMATION_WAIT);
         }
+
+        let changes_all = batch.reset || changed.iter().any(|instance| docker::writes(instance.source.as_str()));
+        (!changes_all).then(|| changed.iter().map(|instance| instance.service.clone()).collect())
     }
 }
 
@@ -472,5 +537,18 @@ mod tests {
     fn the_catalog_and_the_proxy_mean_the_same_domain() {
         let destination: Destination = format!("http://shop.{SERVICE_DOMAIN}").parse().unwrap();
         assert_eq!(destination.host, DestinationHost::Service("shop".into()));
+    }
+
+    #[test]
+    fn a_registration_outdates_one_service_and_a_task_all() {
+        let mut catalog_state = CatalogState::default();
+        let mut outdated = |reset, value: &str| {
+            let batch = Batch { reset, events: vec![put("com.roo.service:shop:a", value)], revision: Revision(1) };
+            catalog_state.apply(batch).map(|services| services.len())
+        };
+        assert_eq!(outdated(true, &record("a", 1)), None);
+        assert_eq!(outdated(false, &record("a", 2)), Some(1));
+        assert_eq!(outdated(false, &record("a", 2).replace("\"api\"", "\"docker\"")), None);
+        assert_eq!(outdated(false, &record("a", 3)), None, "it replaces a task");
     }
 }

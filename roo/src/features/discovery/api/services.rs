@@ -49,12 +49,7 @@ pub(crate) async fn list(
     Ok(Json(match node {
         Some(node) => {
             let shown = api.compat.dialects.registry.snapshot_for(rights.caller());
-            let on_it = catalog.nodes().find(|(name, _)| name.as_str() == node);
-            let instances = on_it
-                .into_iter()
-                .flat_map(|(_, instances)| instances)
-                .filter(listed)
-                .map(|instance| row(instance, &shown));
+            let instances = catalog.on_node(&node).filter(listed).map(|instance| row(instance, &shown));
             ServiceList::Instances(instances.collect())
         }
         None => {

@@ -13,12 +13,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use roo_discovery::registry::Snapshot as Registered;
-use roo_discovery::{Address, Host, Instance, State};
+use roo_discovery::{Address, Host, Instance, ServiceName, State};
 use roo_kv::{Key, LeaseId};
 use roo_proxy::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
 use roo_route::{DestinationHost, Transport};
 
-use super::{CatalogState, Records};
+use super::{CatalogState, Records, of_service};
 use crate::features::discovery::docker::{self, Local, Near, PLAIN_SOURCE, SOURCE};
 use crate::features::discovery::latency;
 use crate::store::keys;
@@ -117,6 +117,31 @@ impl Usable {
             }
         }
         usable
+    }
+
+    /// Whether the table has an entry for `service` that comes from Docker.
+    pub(super) fn has_from_docker(&self, service: &ServiceName) -> bool {
+        self.unconfirmed.contains_key(service.as_str())
+            || of_service(&self.instances, service).any(|(_, instance)| docker::writes(instance.source.as_str()))
+    }
+
+    /// Takes the instances of a service that Docker has no part in, all of which are usable. Returns a table of that service.
+    pub(super) fn update_service(
+        &mut self,
+        service: &ServiceName,
+        catalog_state: &CatalogState,
+        defaults: LatencyLimits,
+    ) -> ServiceTable {
+        let former: Vec<Key> = of_service(&self.instances, service).map(|(key, _)| key.clone()).collect();
+        for key in former {
+            self.instances.remove(&key);
+        }
+        self.instances.extend(catalog_state.of_service(service).map(|(key, it)| (key.clone(), it.clone())));
+
+        let own = || of_service(&self.instances, service).map(|(_, instance)| instance);
+        ServiceTable::new(by_service(own()))
+            .with_latency_limits(latency::by_service(own(), defaults))
+            .with_stream_ports(stream_ports(own()))
     }
 
     /// Whether some tasks are left to the DNS.
@@ -307,5 +332,26 @@ mod tests {
             catalog_state(&[("0123456789abcdef", PLAIN_SOURCE, 2), ("mine", PLAIN_SOURCE, 1), ("static", "api", 2)]);
         let usable = usable(&catalog_state, false, &[], Snapshot::default(), daemon(Watch::Watching));
         assert_eq!(addresses(&usable), ["0123456789ab.:80", "10.0.0.2:80", "10.0.0.1:80"]);
+    }
+
+    #[test]
+    fn a_registration_builds_a_table_of_its_service_alone() {
+        let all = |state: &CatalogState| usable(state, true, &[LEASE], Snapshot::default(), Snapshot::default());
+        let mut state = catalog_state(&[("a", "api", 1), ("b", "api", 1)]);
+        let template = state.records.values().next().expect("an instance").clone();
+        for number in 0..100 {
+            let service = format!("shop{number}").parse().expect("a name");
+            let other = Instance { service, ..Instance::clone(&template) };
+            state.records.insert(keys::instance(&other.service, &other.id), Arc::new(other));
+        }
+        let mut published = all(&state);
+
+        state.records.remove(&keys::instance(&template.service, &template.id));
+        assert!(!published.has_from_docker(&template.service));
+        let table = published.update_service(&template.service, &state, LatencyLimits::default());
+        assert_eq!(format!("{table:?}").matches("port: 80,").count(), 1);
+        assert!(published == all(&state));
+
+        assert!(all(&catalog_state(&[("a", "api", 1), ("b", SOURCE, 1)])).has_from_docker(&template.service));
     }
 }
