@@ -10,11 +10,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use roo_route::fastcgi::SCRIPT_SUFFIX;
 use roo_route::files::is_served;
 use roo_route::files::path::FileTest;
-use rustix::fs::{Dir, OFlags, ResolveFlags};
+use rustix::fs::{AtFlags, Dir, FileType, OFlags, ResolveFlags, Stat};
 use rustix::io::Errno;
 
 use super::super::body::SMALL_BYTES_MAX;
 use super::super::listing::ENTRIES_MAX;
+use super::listed::Fingerprint;
 use super::read::read_at;
 use super::{Body, Directory, Kind, OpenFile, Representation, Status};
 use crate::files::directory::{DiskError, FOR_READING, open_directory, real_path};
@@ -45,6 +46,18 @@ pub(super) struct Lookup {
     roots: Arc<[PathBuf]>,
     is_private: Option<FileTest>,
     downloads: Option<Arc<DownloadPaths>>,
+}
+
+/// A directory whose entries are being listed.
+struct Listing<'a> {
+    path: &'a Path,
+    real_path: PathBuf,
+    opened: File,
+    status: Stat,
+    /// Whether a change of the directory is sure to change its status.
+    is_stable: bool,
+    /// When the listing began.
+    now: SystemTime,
 }
 
 impl Lookup {
@@ -78,12 +91,8 @@ impl Lookup {
     /// time of its last status change, because reproducible builds keep size and modification time.
     pub(super) fn file(&self, path: &Path) -> Result<Option<(Representation, Option<Status>)>, DiskError> {
         let now = SystemTime::now();
-        let if_old = |seconds: i64| {
-            let time = UNIX_EPOCH.checked_add(Duration::from_secs(seconds.try_into().ok()?))?;
-            now.duration_since(time).is_ok_and(|age| age >= AGE_MIN).then_some(time)
-        };
         let Some((file, metadata)) = self.open_public(path)?.filter(|(_, it)| it.is_file()) else { return Ok(None) };
-        let is_local = rustix::fs::fstatfs(&file).is_ok_and(|it| LOCAL_FILE_SYSTEMS.contains(&(it.f_type as u32)));
+        let is_local = is_on_local_file_system(&file);
         let mtime = metadata.mtime();
         let (length, tag, body) = if metadata.len() <= SMALL_BYTES_MAX {
             let content = read_at(&file, 0, metadata.len())?;
@@ -94,9 +103,9 @@ impl Lookup {
             (metadata.len(), entity_tag(format!("{status:?}").as_bytes()), body)
         };
         // Reproducible builds set the time to 0 or 1.
-        let modified = if_old(mtime).filter(|_| mtime > 1);
+        let modified = if_old(mtime, now).filter(|_| mtime > 1);
         let modified = modified.and_then(|time| Some((time, httpdate::fmt_http_date(time).try_into().ok()?)));
-        let is_stable = is_local && length == metadata.len() && if_old(metadata.ctime()).is_some();
+        let is_stable = is_local && length == metadata.len() && if_old(metadata.ctime(), now).is_some();
         let file = Representation { body, length, tag, modified, mtime, encoding: None };
         Ok(Some((file, is_stable.then(|| Status::of(&metadata)))))
     }
@@ -105,21 +114,59 @@ impl Lookup {
     /// directory ends with a slash.
     pub(super) fn list(&self, path: &Path) -> Result<Vec<(String, u64)>, DiskError> {
         let mut entries = Vec::new();
-        let Some((directory, _)) = self.open_public(path)? else { return Ok(entries) };
-        for entry in Dir::new(directory)? {
+        let now = SystemTime::now();
+        let Some((opened, _)) = self.open_public(path)? else { return Ok(entries) };
+        let status = rustix::fs::fstat(&opened)?;
+        let is_stable = is_on_local_file_system(&opened) && if_old(status.st_ctime, now).is_some();
+        let listing = Listing { path, real_path: self.real_path_of(&opened, path)?, opened, status, is_stable, now };
+
+        for entry in Dir::new(outside_reserve(OwnedFd::from(listing.opened.try_clone()?))?)? {
             let entry = entry?;
             let Some(name) = entry.file_name().to_str().ok().filter(|name| is_served(name)) else { continue };
-            match self.open_public(&path.join(name)) {
-                Ok(Some((_, metadata))) if metadata.is_dir() => entries.push((format!("{name}/"), 0)),
-                Ok(Some((_, metadata))) => entries.push((name.to_owned(), metadata.len())),
-                Ok(None) | Err(DiskError::NotReadable | DiskError::InDownloads) => {}
-                Err(error) => return Err(error),
+            match self.public_status(&listing, name)? {
+                Some(it) if FileType::from_raw_mode(it.st_mode) == FileType::Directory => {
+                    entries.push((format!("{name}/"), 0))
+                }
+                Some(it) => entries.push((name.to_owned(), it.st_size.unsigned_abs())),
+                None => {}
             }
             if entries.len() > ENTRIES_MAX {
                 break;
             }
         }
         Ok(entries)
+    }
+
+    /// The status of an entry, or of a link's target, if it may be served.
+    fn public_status(&self, listing: &Listing<'_>, name: &str) -> Result<Option<Stat>, DiskError> {
+        let path = listing.path.join(name);
+        let real_path = listing.real_path.join(name);
+        let fingerprint = |status: &Stat| Fingerprint::of(&real_path, &listing.status, status);
+        let own = rustix::fs::statat(&listing.opened, name, AtFlags::SYMLINK_NOFOLLOW).ok();
+        if own.as_ref().is_some_and(|own| fingerprint(own).is_public()) {
+            // The directories of `accel_redirect` depend on the routes, not on the file.
+            return Ok(own.filter(|_| !self.is_download(&path, &real_path)));
+        }
+
+        let status = match self.open_public(&path) {
+            Ok(Some((file, _))) => rustix::fs::fstat(&file)?,
+            Ok(None) | Err(DiskError::NotReadable | DiskError::InDownloads) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        // A link is another inode than its target, so each listing follows it again.
+        let is_same = own.is_some_and(|own| fingerprint(&own) == fingerprint(&status));
+        let is_stable = status.st_dev == listing.status.st_dev && if_old(status.st_ctime, listing.now).is_some();
+        if is_same && is_stable && listing.is_stable {
+            fingerprint(&status).set_public();
+        }
+        Ok(Some(status))
+    }
+
+    fn is_download(&self, path: &Path, real_path: &Path) -> bool {
+        self.downloads.as_ref().is_some_and(|downloads| {
+            self.directory.hides(downloads, &Path::new(&self.directory.path).join(path))
+                || self.directory.hides(downloads, real_path)
+        })
     }
 
     fn open_public(&self, path: &Path) -> Result<Option<(File, Metadata)>, DiskError> {
@@ -150,14 +197,21 @@ impl Lookup {
             Err(errno) => return Err(errno.into()),
         };
 
-        if let Some(downloads) = &self.downloads {
-            let paths = [Path::new(&self.directory.path).join(path), self.real_path_of(&file, path)?];
-            if paths.iter().any(|path| self.directory.hides(downloads, path)) {
-                return Err(DiskError::InDownloads);
-            }
+        if self.downloads.is_some() && self.is_download(path, &self.real_path_of(&file, path)?) {
+            return Err(DiskError::InDownloads);
         }
 
         let metadata = file.metadata()?;
         Ok((metadata.is_file() || metadata.is_dir()).then_some((file, metadata)))
     }
+}
+
+/// The time of a timestamp, if it is at least [`AGE_MIN`] old.
+fn if_old(seconds: i64, now: SystemTime) -> Option<SystemTime> {
+    let time = UNIX_EPOCH.checked_add(Duration::from_secs(seconds.try_into().ok()?))?;
+    now.duration_since(time).is_ok_and(|age| age >= AGE_MIN).then_some(time)
+}
+
+fn is_on_local_file_system(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|it| LOCAL_FILE_SYSTEMS.contains(&(it.f_type as u32)))
 }

@@ -8,6 +8,7 @@
 
 mod cache;
 mod htaccess;
+mod listed;
 mod lookup;
 mod read;
 
