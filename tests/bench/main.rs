@@ -14,6 +14,7 @@
 //! `sampling` counts the instructions of the traffic history. `domains` times a customer's first response beside Caddy.
 //! `php` compares requests to PHP-FPM with nginx, and `cache` hits with nginx and Varnish.
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
+//! `growth` compares the cost of one route, rule or file among few and among many.
 //! Everything runs on loopback, rounds of the programs alternate, and what is printed is a section for
 //! BENCHMARKS.md. `ROO_BIN` names the binary; without it the release build of this workspace is used.
 //!
@@ -33,6 +34,7 @@ mod domains;
 mod etcd;
 mod everyday;
 mod footprint;
+mod growth;
 mod handshakes;
 mod haproxy;
 mod http3;
@@ -128,6 +130,7 @@ async fn run(options: &Options) -> Result<()> {
             Part::Cache => cache::run(options).await,
             Part::Wake => wake::run(options).await,
             Part::Discovery => discovery::run(options).await,
+            Part::Growth => growth::run(options).await,
             Part::Names => names::run(options).await,
             Part::Certificates => certificates::run(options),
             Part::Issuing => issuing::run(options).await,

@@ -27,6 +27,7 @@ pub enum Part {
     Cache,
     Wake,
     Discovery,
+    Growth,
     Store,
     Cluster,
     Keys,
@@ -40,7 +41,7 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::Proxy,
         Self::Everyday,
         Self::Visitors,
@@ -56,6 +57,7 @@ impl Part {
         Self::Cache,
         Self::Wake,
         Self::Discovery,
+        Self::Growth,
         Self::Names,
         Self::Certificates,
         Self::Issuing,
@@ -106,6 +108,7 @@ impl Part {
             Self::Cache => "cache",
             Self::Wake => "wake",
             Self::Discovery => "discovery",
+            Self::Growth => "growth",
             Self::Store => "store",
             Self::Cluster => "cluster",
             Self::Keys => "keys",
@@ -162,7 +165,7 @@ pub struct Options {
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
                      \x20      [--without nginx|haproxy|traefik|caddy]... [--alone] [--baseline BINARY] [--names N] [--learners N]\n\
-                     parts: proxy, everyday, visitors, application, http3, memory, access-log, instructions, sampling, policies, sso, tcp, php, cache, wake, discovery, names, \
+                     parts: proxy, everyday, visitors, application, http3, memory, access-log, instructions, sampling, policies, sso, tcp, php, cache, wake, discovery, growth, names, \
                      certificates, issuing, domains, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
