@@ -72,7 +72,7 @@ test_package() {
   test -s /var/log/roo/access.log.1
 
   echo "a stop drains, also after a handover"
-  echo '<?php @ob_end_flush(); echo "started\n"; flush(); sleep(10); echo "done\n";' >/srv/site/slow.php
+  echo '<?php @ob_end_flush(); echo "started", PHP_EOL; flush(); sleep(10); echo "done";' >/srv/site/slow.php
   drains_at_a_restart_after systemctl reload roo
   drains_at_a_restart_after roo upgrade
 
