@@ -20,10 +20,12 @@
 //!
 //! - [`conditions`] translates the test of an `if`.
 //! - [`file_exists`] handles `if (-f …)`, which depends on the disk and so cannot be the condition of a rule.
+//! - [`path_map`] handles an `if` that redirects by a `map` of paths.
 //! - [`steps`] executes a single step.
 
 mod conditions;
 mod file_exists;
+mod path_map;
 mod steps;
 
 use serde_json::Value;
@@ -58,6 +60,8 @@ impl<'a> State<'a> {
         self.context.spend(script.len())?;
 
         while let Some(step) = script.pop() {
+            self.branch_by_path_map(step, &script, branches)?;
+
             let condition = match FileTest::of(step) {
                 Some(test) if self.is_known_file(step) => Condition::from(test.holds_for_existing_file()),
                 Some(test) => return self.run_file_test(test, script),
