@@ -323,6 +323,13 @@ fn node_settings(context: &Context<'_>, routes: &Map<String, Value>) {
             context.note(format!("each node needs --{flag} {}", Vec::from_iter(paths).join(",")));
         }
     }
+    if routes.values().flat_map(rule::destinations).any(|url| url.starts_with("fastcgi+unix:")) {
+        context.note(
+            "Roo's user needs the group of PHP-FPM's socket; on Debian, add `SupplementaryGroups=www-data` with \
+             `systemctl edit roo`, and restart"
+                .into(),
+        );
+    }
     if routes.values().any(|route| route.to_string().contains("clients\":")) {
         context.note(
             "some rules test the client's address; behind a load balancer or a CDN, set --trusted-proxies first".into(),

@@ -214,3 +214,12 @@ fn two_php_locations_of_one_rule_are_reported_if_their_settings_differ() {
     let hidden = ["fastcgi_hide_header A; fastcgi_hide_header B;", "fastcgi_hide_header b; fastcgi_hide_header a;"];
     assert_eq!(specific(&with_settings(hidden[0], hidden[1]), "shop.test"), [""; 0]);
 }
+
+#[test]
+fn the_group_of_a_php_socket_is_named() {
+    for (address, is_named) in [("unix:/run/php/fpm.sock", true), ("127.0.0.1:9000", false)] {
+        let php = format!("root /srv; location ~ \\.php$ {{ include fastcgi.conf; fastcgi_pass {address}; }}");
+        let import = site("", &php);
+        assert_eq!(format!("{import:?}").contains("SupplementaryGroups=www-data"), is_named, "{import:?}");
+    }
+}
