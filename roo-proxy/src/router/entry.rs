@@ -175,7 +175,7 @@ impl Entry {
 
     /// The entry of a service on the dispatch listener. Only the path of `key` matters.
     pub(super) fn for_dispatch(origin: Arc<str>, key: RuleKey, route: Route) -> Entry {
-        Entry { key: Some(key), ..Entry::named(origin, route.into()) }
+        Entry { key: Some(key), ..Entry::named(origin, route) }
     }
 
     fn named(origin: Arc<str>, route: Route) -> Entry {

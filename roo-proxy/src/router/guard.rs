@@ -263,7 +263,7 @@ impl GuardCheck<'_> {
     /// - Admitted: `/wiki/Maintenance`, rewritten to the hidden `/index.php`.
     fn is_in_front_script(&self, changed: &str) -> bool {
         let route = &self.entry.route;
-        route.is_fastcgi() && below(&changed[1..], &route.settings().fastcgi.index.as_str()).is_some()
+        route.is_fastcgi() && below(&changed[1..], route.settings().fastcgi.index.as_str()).is_some()
     }
 
     /// A rule may point into `other` on purpose: by its prefix or, if it is only for some paths, by the text of a rewrite.
