@@ -87,8 +87,8 @@ pub(in crate::pipeline) struct Download {
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let mut by_prefix = Vec::new();
-    for (prefix, directory) in entry.route.accel_redirect.to_vec() {
-        by_prefix.push((PathBuf::from(prefix), Disk::for_accel_redirect(Path::new(&directory), entry)));
+    for (prefix, directory) in entry.route.accel_redirect.iter() {
+        by_prefix.push((PathBuf::from(prefix), Disk::for_accel_redirect(Path::new(directory), entry)));
     }
     if by_prefix.is_empty() {
         return None;
@@ -106,7 +106,7 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
 
 impl Policy for AccelRedirect {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        let directories = explainer.entry.route.accel_redirect.to_vec().into_iter();
+        let directories = explainer.entry.route.accel_redirect.iter();
         let prefixes = Vec::from_iter(directories.map(|(prefix, directory)| format!("{prefix} ({directory})")));
         let effect = format!("sends the file that X-Accel-Redirect names below {}", listed(&prefixes));
         explainer.response_effect("accel_redirect", effect);

@@ -46,7 +46,7 @@ fn is_for_caches(name: &HeaderName) -> bool {
 
 impl Edits {
     fn of(entry: &Entry, includes: impl Fn(&HeaderName) -> bool) -> Edits {
-        let headers = entry.route.settings().files.headers.to_vec().into_iter().filter(|(name, _)| includes(name));
+        let headers = entry.route.settings().files.headers.iter().filter(|(name, _)| includes(name)).cloned();
         let (removed, set): (Vec<_>, _) = headers.partition(|(_, value)| value.is_empty());
         let remove = removed.into_iter().map(|(name, _)| name).collect();
 

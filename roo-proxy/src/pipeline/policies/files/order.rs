@@ -108,7 +108,7 @@ pub(super) fn steps(route: &Route) -> Vec<Step> {
     if !has_upstream {
         steps.extend(route.settings().files.list.then(|| Step::new(Role::Listing, "")));
         steps.extend(
-            route.settings().files.fallback.as_ref().filter(|_| !ends).map(|page| Step::new(Role::Fallback, &page)),
+            route.settings().files.fallback.as_ref().filter(|_| !ends).map(|page| Step::new(Role::Fallback, page)),
         );
     }
     if ends || !has_upstream {

@@ -104,7 +104,7 @@ async fn poll(store: &Store, revision: u64) -> Option<Guards> {
     let list = lists.reduce(|all: Vec<(String, String)>, more| [all, more].concat())?;
     let parse = |(key, json): (String, String)| {
         // Only a newer release may understand it.
-        let closed = |error| Route::closed(format!("this node cannot read the new labels: {error}")).into();
+        let closed = |error| Route::closed(format!("this node cannot read the new labels: {error}"));
         Some((key.parse().ok()?, Route::parse(json.as_bytes()).unwrap_or_else(closed)))
     };
     Some(Guards { revision, rules: list.into_iter().filter_map(parse).collect() })
