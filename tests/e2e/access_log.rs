@@ -85,6 +85,33 @@ async fn errors_alone_go_to_standard_output_in_the_combined_format() -> Result<(
 }
 
 #[tokio::test]
+async fn goaccess_counts_the_requests_of_each_host_in_the_vcombined_format() -> Result<()> {
+    let context = Context::new();
+    let file = context.path("sites.access");
+    let args = ["--access-log", file.to_str().context("a path")?, "--access-log-format", "vcombined"];
+    let node = Start::new(&context, "node").args(args).spawn().await?;
+    node.ready().await?;
+
+    for (host, path) in
+        [("shop.localhost", "/a"), ("Shop.Localhost.:80", "/b"), ("blog.localhost", "/c"), ("a b", "/d")]
+    {
+        ask(&node, host, path).await?;
+        lines(&file, &format!("GET {path} ")).await?;
+    }
+    let log = std::fs::read_to_string(&file)?;
+    ensure!(log.starts_with(&format!("shop.localhost:{} 127.0.0.1 - - [", node.http.port())), "{log}");
+
+    let mut goaccess = tokio::process::Command::new("goaccess");
+    let output =
+        goaccess.arg(&file).args(["--log-format=VCOMBINED", "--no-global-config", "-o", "json"]).output().await?;
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let busiest = &report["vhosts"]["data"][0];
+    ensure!(report["general"]["valid_requests"] == 4, "{}\n{log}", report["general"]);
+    ensure!(busiest["data"] == "shop.localhost" && busiest["hits"]["count"] == 2, "{busiest}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_node_without_a_log_says_so_and_survives_the_signal() -> Result<()> {
     let context = Context::new();
     let mut node = Start::new(&context, "node").spawn().await?;

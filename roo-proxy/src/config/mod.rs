@@ -211,6 +211,8 @@ pub enum AccessFormat {
     Json,
     /// The combined log format of Apache httpd and nginx.
     Combined,
+    /// The same after `host:port`, as Apache's `vhost_combined`.
+    VhostCombined,
 }
 
 /// Which requests have a line.

@@ -30,7 +30,8 @@ fn format(text: &str) -> Result<AccessFormat, String> {
     match text.to_ascii_lowercase().as_str() {
         "json" => Ok(AccessFormat::Json),
         "clf" | "combined" => Ok(AccessFormat::Combined),
-        _ => Err(format!("invalid format {}: expected json or clf", quote(text))),
+        "vcombined" => Ok(AccessFormat::VhostCombined),
+        _ => Err(format!("invalid format {}: expected json, clf or vcombined", quote(text))),
     }
 }
 

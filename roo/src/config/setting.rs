@@ -434,7 +434,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
 
     LOGGING.setting("access-log", "WHERE", "Access log: `off`, `stdout` (or `-`), or a file path")
         .output().default("off").see("access-log.md"),
-    LOGGING.setting("access-log-format", "FORMAT", "Access log format: `json`, or `clf` for the combined log format")
+    LOGGING.setting("access-log-format", "FORMAT", "Access log format: `json`, `clf` for the combined log format, or `vcombined` for that with the host")
         .default("json"),
     LOGGING.setting("access-log-mask", "BITS", "Shorten clients' addresses in the access log and in spans to these IPv4 and IPv6 prefixes, such as 24,48")
         .list().default("off").see("access-log.md#masked-addresses"),

@@ -49,6 +49,7 @@ impl Journal {
         match self.log.format {
             AccessFormat::Json => format::json::ask(&mut note, request, id),
             AccessFormat::Combined => format::combined::ask(&mut note, request),
+            AccessFormat::VhostCombined => format::vhost_combined::ask(&mut note, request),
         }
         note
     }
@@ -69,6 +70,9 @@ impl Journal {
             match self.log.format {
                 AccessFormat::Json => format::json::line(&mut batch.text, &note, summary, &self.clock, &self.log.node),
                 AccessFormat::Combined => format::combined::line(&mut batch.text, &note, summary, &self.clock),
+                AccessFormat::VhostCombined => {
+                    format::vhost_combined::line(&mut batch.text, &note, summary, &self.clock)
+                }
             }
             batch.lines += 1;
             if batch.text.len() >= BATCH_BYTES {

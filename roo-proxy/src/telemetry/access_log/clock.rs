@@ -51,7 +51,7 @@ impl Clock {
         let time = second.unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(TimeZone::UTC);
         let pattern = match self.format {
             AccessFormat::Json => "%Y-%m-%dT%H:%M:%S",
-            AccessFormat::Combined => "%d/%b/%Y:%H:%M:%S +0000",
+            AccessFormat::Combined | AccessFormat::VhostCombined => "%d/%b/%Y:%H:%M:%S +0000",
         };
         time.strftime(pattern).to_string()
     }

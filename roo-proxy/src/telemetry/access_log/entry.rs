@@ -21,6 +21,8 @@ use crate::upstream::address::Address;
 pub(crate) struct Note {
     /// What its head says, in the format of the log.
     pub(super) asked: Vec<u8>,
+    /// The length of the host at the start of that, in the format that has one there.
+    pub(super) host_bytes: usize,
     /// Where, within that, the answer has its place.
     pub(super) split: usize,
     /// Who asks through the peer, if that is a trusted proxy and says so.

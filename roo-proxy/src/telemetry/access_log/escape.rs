@@ -22,7 +22,7 @@ pub(super) fn escaped(out: &mut Vec<u8>, text: &[u8], format: AccessFormat) {
                 json(out, char::REPLACEMENT_CHARACTER);
             }
         }),
-        AccessFormat::Combined => text.iter().for_each(|byte| combined(out, *byte)),
+        AccessFormat::Combined | AccessFormat::VhostCombined => text.iter().for_each(|byte| combined(out, *byte)),
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn version(request: &Request<'_>) -> &'static str {
 
 /// Appends the line.
 pub(crate) fn line(out: &mut Vec<u8>, note: &Note, summary: &Summary<'_>, clock: &Clock) {
-    let (request, behind) = note.asked.split_at(note.split);
+    let (request, behind) = note.asked[note.host_bytes..].split_at(note.split - note.host_bytes);
     match note.behind {
         Some(client) => out.extend_from_slice(summary.address_text(client).as_bytes()),
         None => out.extend_from_slice(summary.peer_text().as_bytes()),

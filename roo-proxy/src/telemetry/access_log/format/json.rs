@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::combined::version;
-use super::{cut, field, number, path};
+use super::{cut, field, host, number, path};
 use crate::codec::Request;
 use crate::config::AccessFormat;
 use crate::message::request_id::RequestId;
@@ -47,11 +47,6 @@ pub(crate) fn ask(note: &mut Note, request: Option<&Request<'_>>, id: &RequestId
         key(out, "user_agent");
         quoted(out, agent, FORMAT);
     }
-}
-
-/// The host as the client wrote it.
-fn host<'a>(request: &Request<'a>) -> Option<&'a [u8]> {
-    request.authority.map(str::as_bytes).or_else(|| request.fields.host().ok().flatten())
 }
 
 /// Appends the line.

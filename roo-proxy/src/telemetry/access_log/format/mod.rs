@@ -2,6 +2,7 @@
 
 pub(super) mod combined;
 pub(super) mod json;
+pub(super) mod vhost_combined;
 
 use crate::codec::Request;
 
@@ -19,6 +20,11 @@ fn cut(text: &[u8], max: usize) -> &[u8] {
 fn field<'a>(request: &Request<'a>, name: &str) -> Option<&'a [u8]> {
     let field = request.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name.as_bytes()))?;
     Some(cut(field.value, FIELD_BYTES_MAX))
+}
+
+/// The host as the client wrote it.
+fn host<'a>(request: &Request<'a>) -> Option<&'a [u8]> {
+    request.authority.map(str::as_bytes).or_else(|| request.fields.host().ok().flatten())
 }
 
 fn path<'a>(request: &'a Request<'_>) -> &'a [u8] {
