@@ -41,7 +41,7 @@ impl Script {
         let name = target.split('?').next()?;
         let named = requested(name).filter(|path| path.ends_with(SCRIPT_SUFFIX));
         let file = named.map_or_else(|| application.index.clone(), String::from);
-        if !entry.route.settings().fastcgi.root.is_some() {
+        if entry.route.settings().fastcgi.root.is_none() {
             // Any token may write `files.root`, so it must not lead to other scripts than a client's request does.
             let path = entry.route.files_root()?.directory()?.join(&file);
             worker.shared.config.file_roots.iter().find(|root| path.starts_with(root))?;

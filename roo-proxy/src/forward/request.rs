@@ -347,7 +347,7 @@ mod tests {
         };
         let route: Route = "http://192.0.2.1:81/base".parse().unwrap();
         let mut out = BytesMut::new();
-        outgoing.write(&mut out, &Upstreams::new(&route.into(), "shop.test:http".into()).list[0]);
+        outgoing.write(&mut out, &Upstreams::new(&route, "shop.test:http".into()).list[0]);
         let text = String::from_utf8(out.to_vec()).unwrap().replace(id.as_str(), "ID").to_lowercase();
         let mut lines: Vec<String> = text.strip_suffix("\r\n\r\n").unwrap().split("\r\n").map(str::to_owned).collect();
         lines[1..].sort();

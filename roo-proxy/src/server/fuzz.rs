@@ -156,7 +156,7 @@ pub(super) fn forwarded(request: &Request<'_>, trusted: bool) -> Option<BytesMut
     };
     let route: Route = "http://192.0.2.1:81/base".parse().unwrap();
     let mut out = BytesMut::new();
-    outgoing.write(&mut out, &Upstreams::new(&route.into(), "shop.test:http".into()).list[0]);
+    outgoing.write(&mut out, &Upstreams::new(&route, "shop.test:http".into()).list[0]);
     Some(out)
 }
 

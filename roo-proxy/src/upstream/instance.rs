@@ -377,7 +377,7 @@ mod tests {
 
     fn instance() -> Arc<Instance> {
         let route: Route = "http://192.0.2.1".parse().unwrap();
-        let upstream = Upstreams::new(&route.into(), "shop.test:http".into()).list[0].clone();
+        let upstream = Upstreams::new(&route, "shop.test:http".into()).list[0].clone();
         Arc::new(Instance::new(
             upstream,
             Address::Ip(([192, 0, 2, 1], 80).into()),

@@ -73,7 +73,7 @@ impl TableBuilder {
             tracing::warn!(policy = %changed, "--dashboard-oidc-policy has no auth.oidc; the dashboard's login is by token");
         }
         let route = Route::parse(document.to_string().as_bytes());
-        let route = route.unwrap_or_else(|error| Route::closed_from(b"", error.to_string()).into());
+        let route = route.unwrap_or_else(|error| Route::closed_from(b"", error.to_string()));
         self.state.table.set_rule(&sso.rule, route);
     }
 

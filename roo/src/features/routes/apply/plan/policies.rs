@@ -127,7 +127,7 @@ impl Planner<'_> {
         let has_hosts =
             self.after.state.has_hosts(name) || self.before.policies.get(name).and_then(NamedPolicy::hosts).is_some();
         match self.input.caller.writer() {
-            Writer::Scoped { .. } if has_hosts => Err(Error::Refused(Refusal::AdminOnly(&fields::policy_hosts()[0]))),
+            Writer::Scoped if has_hosts => Err(Error::Refused(Refusal::AdminOnly(&fields::policy_hosts()[0]))),
             _ => Ok(()),
         }
     }
