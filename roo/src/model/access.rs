@@ -185,7 +185,7 @@ pub(crate) struct Token {
     pub(crate) name: String,
     pub(crate) hosts: Vec<String>,
     pub(crate) sites: Vec<String>,
-    /// Key prefixes, besides those of `hosts` and `sites`.
+    /// Key prefixes, with those of `sites`.
     pub(crate) read: Vec<String>,
     pub(crate) write: Vec<String>,
     pub(crate) admin: bool,

@@ -45,6 +45,17 @@ async fn a_scoped_token_is_accepted_and_wrong_tokens_are_limited_and_audited() -
 }
 
 #[tokio::test]
+async fn a_session_works_beside_the_bearer_token_of_another_proxy() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(WITH_HOST).spawn().await?;
+    let visitor = Visitor::of(&node).await?;
+    let token = add_token(&node, json!({ "name": "ann", "read": ["ann/"] })).await?;
+
+    let browser = visitor.logged_in(&token).await?;
+    has_status(&call(&browser, "eyJhbGciOiJSUzI1NiJ9.e30.c2ln", Method::GET, SESSION).await?, 200)
+}
+
+#[tokio::test]
 async fn the_cli_verifies_the_host_by_its_name() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").args(["--dashboard-host", "localhost"]).spawn().await?;

@@ -189,9 +189,9 @@ impl TokenBook {
     pub(crate) fn rows(&self) -> Vec<Token> {
         let now = clock::now().as_second();
         let row = |Known { name, record, .. }: &Known| {
-            let Grant { mut read, mut write, hosts, admin, export } = record.grant.clone();
+            let Grant { read, write, hosts, admin, export } = record.grant.clone();
             let hosts = hosts.as_slice().to_vec();
-            let sites = take_sites(&mut read, &mut write);
+            let sites = sites_in(&read, &write);
             let state = if record.end().is_some_and(|expires| now >= expires) { "expired" } else { "valid" };
             let (created, expires) = (date(record.created), record.end().map(date));
             Token {
@@ -213,15 +213,10 @@ impl TokenBook {
     }
 }
 
-/// A site is stored as its prefix in both lists. Removes such prefixes, and returns the names of their sites.
-fn take_sites(read: &mut Vec<String>, write: &mut Vec<String>) -> Vec<String> {
+/// The names of a token's sites. A site is stored as its prefix in both lists.
+fn sites_in(read: &[String], write: &[String]) -> Vec<String> {
     let in_both = read.iter().filter(|prefix| write.contains(prefix));
-    let sites: Vec<_> = in_both.filter_map(|prefix| keys::site_of_prefix(prefix)).collect();
-
-    let prefixes: Vec<_> = sites.iter().map(keys::site_prefix).collect();
-    read.retain(|prefix| !prefixes.contains(prefix));
-    write.retain(|prefix| !prefixes.contains(prefix));
-    sites.iter().map(ToString::to_string).collect()
+    in_both.filter_map(|prefix| keys::site_of_prefix(prefix)).map(|site| site.to_string()).collect()
 }
 
 /// Stores the end of tokens that have outlived their TTL before their date, so that a restart does not revive them.

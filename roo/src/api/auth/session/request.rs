@@ -16,6 +16,7 @@ use roo_proxy::Control;
 use super::logouts::Logouts;
 use super::{Session, sso};
 use crate::api::auth::attempts::Attempts;
+use crate::api::auth::token_cache::looks_issued;
 use crate::api::auth::{self, browser};
 use crate::api::gate::Exempt;
 use crate::api::server::Client;
@@ -61,7 +62,8 @@ fn forwarded_address(item: &[u8]) -> Option<IpAddr> {
 /// The rights of a request: by its bearer token or its session, or on the API port by its address.
 pub(crate) fn identify<B>(api: &Api, client: Client, request: &Request<B>) -> Result<Rights, ApiError> {
     let headers = request.headers();
-    let has_token = auth::bearer(headers).is_some();
+    // A login proxy in front of the dashboard's host may add a bearer token of its own to a browser's requests.
+    let has_token = auth::bearer(headers).is_some_and(|token| !client.at_dashboard_host || looks_issued(token));
     let user = client.at_dashboard_host.then(|| sso::rights(api, headers)).flatten();
     let session = if has_token || user.is_some() { user } else { Session::of(api, client, headers)? };
     match session {

@@ -13,6 +13,7 @@ use crate::cli::response::{Response, cells};
 use crate::config::{Process, api_token, data_dir_token, secret_from_flag};
 use crate::error::Failure;
 use crate::model::access::{Token, TokenCreated};
+use crate::store::keys;
 
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -91,6 +92,13 @@ fn print_root(args: &Args) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Those of a token's `prefixes` that do not stand for one of its sites.
+fn other_prefixes(token: &Token, prefixes: &[String]) -> Vec<String> {
+    let is_site =
+        |prefix: &str| keys::site_of_prefix(prefix).is_some_and(|site| token.sites.contains(&site.to_string()));
+    prefixes.iter().filter(|prefix| !is_site(prefix)).cloned().collect()
+}
+
 async fn call(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Add { name, host, read, write, site, admin, export, ttl, client } => {
@@ -103,15 +111,14 @@ async fn call(command: &Command) -> Result<(), Failure> {
                 client.give_token(token);
             }
 
+            let sites: Vec<String> = site.iter().map(keys::site_prefix).collect();
+            let [read, write] = [read, write].map(|prefixes| [&prefixes[..], &sites[..]].concat());
             let mut wanted = json!({
                 "name": name, "read": read, "write": write, "admin": admin, "export": export, "ttl": ttl,
             });
-            // A node of 0.11.0 refuses these fields even if they are empty.
+            // A node of 0.11.0 refuses this field even if it is empty.
             if !host.is_empty() {
                 wanted["hosts"] = json!(host);
-            }
-            if !site.is_empty() {
-                wanted["sites"] = site.iter().map(ToString::to_string).collect();
             }
 
             let answer = client.send(Method::POST, "/roo/v1/tokens", Bytes::from(wanted.to_string())).await?;
@@ -121,15 +128,12 @@ async fn call(command: &Command) -> Result<(), Failure> {
         }
         Command::Ls(client) => {
             let row = |it: &Token| {
-                cells![it.name, it.hosts, it.sites, it.read, it.write, it.admin, it.export, it.expires, it.state]
+                let read = other_prefixes(it, &it.read);
+                let write = other_prefixes(it, &it.write);
+                cells![it.name, read, write, it.admin, it.export, it.expires, it.state, it.hosts, it.sites]
             };
-            client
-                .table(
-                    "/roo/v1/tokens",
-                    &["NAME", "HOSTS", "SITES", "READ", "WRITE", "ADMIN", "EXPORT", "EXPIRES", "STATE"],
-                    row,
-                )
-                .await
+            let header = ["NAME", "READ", "WRITE", "ADMIN", "EXPORT", "EXPIRES", "STATE", "HOSTS", "SITES"];
+            client.table("/roo/v1/tokens", &header, row).await
         }
         Command::Rm { name, client } => {
             let answer = client.send(Method::DELETE, &format!("/roo/v1/tokens/{}", escape(name)), Bytes::new()).await?;

@@ -100,7 +100,10 @@ function revokeButton({ name }) {
 
 /** @param {Api.Token} token */
 function rights(token) {
-  const { admin, hosts, sites, read, write } = token;
+  const { admin, hosts, sites } = token;
+  const ofSites = sites.map((site) => `com.roo.site:${site}:`);
+  const read = token.read.filter((prefix) => !ofSites.includes(prefix));
+  const write = token.write.filter((prefix) => !ofSites.includes(prefix));
   const scopes = Object.entries({ host: hosts, site: sites, read, write }).flatMap(([verb, all]) =>
     all.map((it) => tag(`${verb} ${it || "all"}`)),
   );
