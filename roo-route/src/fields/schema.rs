@@ -5,13 +5,13 @@ use serde_json::{Map, Value, json};
 use super::field::{Field, Kind};
 use super::table::{get, root};
 
-/// `Route`, `PolicyDocument` and `Match`, which the first two refer to as `#/components/schemas/Match`.
+/// `RouteDocument`, `PolicyDocument` and `Match`, which the first two refer to as `#/components/schemas/Match`.
 pub fn schemas() -> Map<String, Value> {
     let policy = root().children().filter(|field| field.is_in_policies()).chain(super::policy_hosts());
     let mut route = object(root().children());
     route["description"] = "The value of a key `com.roo.host:<rule>`. Unknown fields are refused.".into();
     let matching = object(get("match").into_iter().flat_map(Field::children));
-    let schemas = [("Route", route), ("PolicyDocument", object(policy)), ("Match", matching)];
+    let schemas = [("RouteDocument", route), ("PolicyDocument", object(policy)), ("Match", matching)];
     schemas.into_iter().map(|(name, schema)| (name.to_owned(), schema)).collect()
 }
 

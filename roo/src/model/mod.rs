@@ -47,7 +47,7 @@ pub(crate) mod external {
 
     external! {
         Base64, CertificateRequest, DockerService, Duration, InstanceState, Maintenance, Managed, PolicyDocument, Probe,
-        RevocationReason, Revoked, Route,
+        RevocationReason, Revoked, RouteDocument,
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn of_fields() -> Map<String, Value> {
     for (name, path) in [("Ejection", "ejection"), ("Maintenance", "maintenance")] {
         schemas.extend(fields::get(path).map(|field| (name.to_owned(), field.schema())));
     }
-    let optional = json!({ "oneOf": [{ "$ref": "Route" }, { "type": "null" }] });
+    let optional = json!({ "oneOf": [{ "$ref": "RouteDocument" }, { "type": "null" }] });
     schemas.insert("OptionalRouteDocument".to_owned(), optional);
     schemas
 }

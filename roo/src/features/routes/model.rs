@@ -23,7 +23,7 @@ pub(crate) struct Version {
     /// The fields that changed.
     pub(crate) fields: Vec<String>,
     /// Null after a deletion.
-    #[schemars(with = "Option<external::Route>")]
+    #[schemars(with = "Option<external::RouteDocument>")]
     pub(crate) route: Option<Value>,
 }
 
@@ -159,10 +159,10 @@ pub(crate) struct RouteDetails {
     #[serde(flatten)]
     pub(crate) summary: Route,
     pub(crate) key: String,
-    #[schemars(with = "Option<external::Route>")]
+    #[schemars(with = "Option<external::RouteDocument>")]
     pub(crate) route: Option<Value>,
     /// With its policies, its inherited protection and its pause applied. Only if the caller may read where those come from.
-    #[schemars(with = "Option<external::Route>", extend("x-nullable" = true))]
+    #[schemars(with = "Option<external::RouteDocument>", extend("x-nullable" = true))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) effective: Option<Option<Value>>,
     pub(crate) warnings: Vec<String>,
@@ -173,7 +173,7 @@ pub(crate) struct Validation {
     pub(crate) ok: Success,
     pub(crate) rule: String,
     pub(crate) key: String,
-    #[schemars(with = "external::Route")]
+    #[schemars(with = "external::RouteDocument")]
     pub(crate) route: Value,
     /// The protections of the stored route that this one lacks.
     pub(crate) loses: Vec<String>,

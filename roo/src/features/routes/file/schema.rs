@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 pub(crate) fn schema() -> Value {
     let mut definitions = Value::Object(fields::schemas());
-    if let Some(route) = definitions["Route"].as_object_mut() {
+    if let Some(route) = definitions["RouteDocument"].as_object_mut() {
         route.remove("description");
     }
     adapt(&mut definitions);
     let section = |description: &str, entry: Value| json!({ "description": description, "type": ["object", "null"], "additionalProperties": entry });
     let route = json!({ "anyOf": [
-        { "$ref": "#/definitions/Route" },
-        { "$ref": "#/definitions/Route/properties/to" },
+        { "$ref": "#/definitions/RouteDocument" },
+        { "$ref": "#/definitions/RouteDocument/properties/to" },
     ] });
     json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
