@@ -42,17 +42,17 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
     let removed = write(client, &rule, None, WriteOptions::default(), args.consent.confirmation(false)).await;
     // An imported host may have only named rules, so the others are named also if the root rule does not exist.
     if rule.is_root() && rule.transport.is_none() && matches!(removed, Ok(()) | Err(Failure::Failed(_))) {
-        report_others(client, &rule).await;
+        report_others(client, &rule, removed.is_ok()).await;
     }
     removed
 }
 
 /// Names the other rules of the host of `rule`. A token that may not read them gets no report.
-async fn report_others(client: &ClientArgs, rule: &RuleKey) {
+async fn report_others(client: &ClientArgs, rule: &RuleKey, is_removed: bool) {
     let host = &rule.origin.host;
     let mut others = routes_of(client, &Target::Host(host.clone()), "stale").await.unwrap_or_default();
-    others.remove(rule);
-    if others.is_empty() {
+    let was_refused = others.remove(rule).is_some() && !is_removed;
+    if was_refused || others.is_empty() {
         return;
     }
 
