@@ -153,11 +153,11 @@ def a_host_is_one_row_that_opens_into_its_rules(page):
     go(page, "/routes")
     expect(row(page, "bakery.test")).to_have_text([re.compile("3 routes.*Down")])
     row(page, "bakery.test").get_by_text("3 routes").click()
-    expect(row(page, "bakery.test")).to_have_count(4)
+    expect(page.locator("td div.inner")).to_have_count(3)
     expect(row(page, "= /xmlrpc.php")).to_contain_text("Respond 403")
     screenshot(page, "hosts")
     button(page, "bakery.test").click()
-    expect(row(page, "bakery.test")).to_have_count(1)
+    expect(page.locator("td div.inner")).to_have_count(0)
 
 
 def a_route_page_shows_its_standby_and_sizes_and_its_pause_exempts_an_office(page):

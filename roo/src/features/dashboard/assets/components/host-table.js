@@ -4,7 +4,7 @@ import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { count, counted, parseRule } from "../lib/format.js";
 import { use } from "../lib/resources.js";
-import { routeColumns } from "./route-table.js";
+import { nameWithinHost, routeColumns } from "./route-table.js";
 import { table } from "./table.js";
 
 /** @import { Child } from "../lib/dom.js" */
@@ -26,7 +26,7 @@ export function hostTable(hosts) {
   const [[, routeName, classes, order], ...others] = routeColumns();
   const name = (/** @type {Row} */ row) => {
     if (row.group) return hostName(row.group, pagesOf(row.group));
-    return row.isInner ? h("div.inner", routeName(row)) : routeName(row);
+    return row.isInner ? nameWithinHost(row) : routeName(row);
   };
 
   const rows = hosts.flatMap((host) => rowsOf(host, pagesOf(host)));

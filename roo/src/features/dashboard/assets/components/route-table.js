@@ -4,6 +4,7 @@ import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { capitalized, labelSource, latency, NONE, parseRule, portion, rate, visible } from "../lib/format.js";
 import { use } from "../lib/resources.js";
+import { href } from "../lib/router.js";
 import { ruleLink, status, tag } from "./basics.js";
 import { sparkline } from "./charts.js";
 import { icon } from "./icons.js";
@@ -48,12 +49,30 @@ function measured(cell) {
 }
 
 /** @param {Api.Route} route */
-function name(route) {
-  const lock = h("span.faint", { title: "Access is restricted", role: "img" }, icon("lock"));
+function lock(route) {
+  return route.protected && [" ", h("span.faint", { title: "Access is restricted", role: "img" }, icon("lock"))];
+}
+
+/** A route below the row of its host. What it matches takes the place of the host. @param {Api.Route} route */
+export function nameWithinHost(route) {
+  const { authority, host, scheme, path, name, isHttp } = parseRule(route.rule);
+  const parts = [path !== "/" && path, route.match && visible(route.match)].filter(Boolean);
+  const text = parts.join(" and ") || (isHttp ? "/" : scheme.toUpperCase());
+  const tags = [authority.slice(host.length), isHttp && scheme !== "https" && scheme, name].filter(Boolean);
+  const link = h(
+    "a",
+    { href: href("routes", route.rule), title: `${route.rule}\n${text}` },
+    h("span.mono", text),
+    ...tags.map((label) => [" ", tag(label)]),
+  );
   // A narrow screen has no column for the destination.
-  const action = (route.respond || route.redirect) && h("p.hint.narrow", destination(route));
+  return h("div.inner", link, lock(route), h("p.hint.narrow", destination(route)));
+}
+
+/** @param {Api.Route} route */
+function name(route) {
   const condition = route.match && h("p.hint.mono", { title: route.match }, visible(route.match));
-  return [ruleLink(route.rule), route.protected && [" ", lock], condition, action];
+  return [ruleLink(route.rule), lock(route), condition];
 }
 
 /** @param {Api.Route} route */
