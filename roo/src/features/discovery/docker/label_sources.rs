@@ -10,6 +10,7 @@ use std::time::Duration;
 use roo_docker::{Consent, LabelFeed, LabelSources, OtherProxy, Snapshot};
 use roo_kv::{Entry, Error, Op, ReadLevel, Revision, Store, Txn};
 use roo_route::RuleKey;
+use roo_util::Backoff;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
@@ -20,8 +21,9 @@ use crate::features::routes::value;
 use crate::store::vault::Vault;
 use crate::store::{as_seen, keys, scan_all};
 
-/// How often a write is tried again while the cluster has no quorum or a lower feature level.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// When a write is tried again while the cluster has no quorum or a lower feature level. A new cluster reaches its level within
+/// moments, and a node that is stopped right after that must have stored its settings.
+const RETRY: Backoff = Backoff { first: Duration::from_millis(5), factor: 2, longest: Duration::from_secs(1) };
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The value of [`keys::LABEL_SETTINGS`].
@@ -84,12 +86,14 @@ impl SourceSettings {
         let mut changes = self.store.watch(keys::LABEL_SETTINGS);
         self.published_rules = Arc::new(self.rules_of_earlier_release().await?);
 
+        let mut failures: u32 = 0;
         loop {
             let consent = self.sources.borrow().as_ref().map(|sources| sources.consent.clone()).unwrap_or_default();
             for snapshots in &mut snapshots {
                 self.published.extend(consent.implied_by(&snapshots.borrow_and_update().services));
             }
             let is_settled = self.settle().await?;
+            failures = if is_settled { 0 } else { failures.saturating_add(1) };
 
             let [services, containers] = &mut snapshots;
             let has_unknown_rules = !self.published_rules.is_empty();
@@ -101,7 +105,7 @@ impl SourceSettings {
                 },
                 Ok(()) = services.changed(), if has_unknown_rules => {}
                 Ok(()) = containers.changed(), if has_unknown_rules => {}
-                () = tokio::time::sleep(RETRY_INTERVAL), if !is_settled => {}
+                () = tokio::time::sleep(RETRY.delay(failures, 0.0)), if !is_settled => {}
             }
         }
     }
