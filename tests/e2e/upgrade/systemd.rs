@@ -8,6 +8,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use super::{Upgradable, under_load, with_websocket};
 use crate::support::cli::{text, with_timeout};
+use crate::support::cluster::SECRET;
 use crate::support::context::{Context, roo_bin};
 use crate::support::ports::free_address;
 use crate::support::upstream::Upstream;
@@ -79,10 +80,11 @@ async fn a_failed_reload_says_why_and_keeps_the_former_settings() -> Result<()> 
         ensure!(running.process().await? == process);
     }
 
-    // The new process finds this fault only after it has got the store.
-    let unwritable = [("ROO_ACCESS_LOG", "/dev/null/access.log")];
-    let failed = unit_command(&running, "reload", &unwritable).await?.output().await?;
-    ensure!(failed.status.code() == Some(1) && text(&failed).contains("not applied"), "{}", text(&failed));
+    // The new process finds a wrong secret only after it has got the store.
+    running.replace(&format!(r#"exec '{}' "${{@/{SECRET}/a secret that is wrong}}""#, roo_bin().display()))?;
+    let log = context.path("access.log").display().to_string();
+    let failed = unit_command(&running, "reload", &[("ROO_ACCESS_LOG", &log)]).await?.output().await?;
+    ensure!(failed.status.code() == Some(1) && text(&failed).contains("did not become ready"), "{}", text(&failed));
     ensure!(!has_access_log(&running).await?);
 
     load.goes_on().await?;
