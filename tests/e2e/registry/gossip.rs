@@ -184,7 +184,7 @@ async fn a_peer_without_the_key_learns_nothing_and_changes_nothing() -> Result<(
     stream.write_all(b"GET /registry/list HTTP/1.1\r\n\r\n").await?;
     stream.read_to_end(&mut bytes).await?;
     let text = String::from_utf8_lossy(&bytes);
-    ensure!(text.contains("does not speak version 1") && !text.contains("shop"), "{text}");
+    ensure!(text.contains("does not speak Roo's gossip protocol") && !text.contains("shop"), "{text}");
 
     for (api, name) in [(&agent.api, "shop"), (&stranger.api, "other")] {
         ensure!(api.get("/etcd/services").await?.json()? == json!({ "services": [name] }));
