@@ -52,7 +52,7 @@ pub(crate) struct TailArgs {
 pub(crate) struct TopArgs {
     #[command(flatten)]
     selection: Selection,
-    /// Sort the paths by `requests`, or by their mean `time`
+    /// Sort the paths by their count or their mean duration
     #[arg(long, value_name = "ORDER", value_parser = ["requests", "time"])]
     sort: Option<String>,
     /// The rows of each table, up to 100
