@@ -71,8 +71,9 @@ async fn the_most_expensive_messages_take_a_limited_amount_of_memory() -> Result
     let (address, before) = (gossip_address(&agent.process).await?, peak_mib(&agent.process)?);
     let labels = |count: u32| (0..count).map(|number| format!(r#""{number:x}""#)).collect::<Vec<_>>().join(",");
 
-    let refused =
-        Caller::connect(&address).await?.ask(&format!(r#"{{"records":[{}]}}"#, host("h", &labels(1_000_000)))).await?;
+    // Each entry is built before its connection, because the agent ends an exchange after 10 s.
+    let entry = format!(r#"{{"records":[{}]}}"#, host("h", &labels(1_000_000)));
+    let refused = Caller::connect(&address).await?.ask(&entry).await?;
     ensure!(refused["error"].as_str().is_some_and(|error| error.contains("more than 256 labels")), "{refused}");
     let grown = peak_mib(&agent.process)? - before;
     ensure!(grown < 32, "a refused message took {grown} MiB");
@@ -81,9 +82,10 @@ async fn the_most_expensive_messages_take_a_limited_amount_of_memory() -> Result
     let labels = labels(256);
     for id in [1, 2] {
         let hosts: Vec<String> = (0..2000).map(|number| host(&format!("h{id}-{number}"), &labels)).collect();
+        let entry = signed_entry(id, &hosts)?;
         let mut caller = Caller::connect(&address).await?;
         caller.ask("").await?;
-        ensure!(caller.ask(&signed_entry(id, &hosts)?).await? == "done");
+        ensure!(caller.ask(&entry).await? == "done");
     }
     let hosts = agent.api.get("/v1/resolve?label=0").await?.json()?;
     let (kept, grown) = (hosts.as_array().map_or(0, Vec::len), peak_mib(&agent.process)? - before);
