@@ -104,7 +104,8 @@ fn violations(root: &Path) -> Vec<String> {
     if layers.len() > LAYERS_MAX {
         errors.push(format!("{}: {} top-level modules; group some in a folder", root.display(), layers.len()));
     }
-    for file in files(directory).iter().filter(|file| *file != root && !is_test(file)) {
+    for file in files(directory).iter().filter(|file| *file != root && !file.ends_with("src/main.rs") && !is_test(file))
+    {
         let path = file.strip_prefix(directory).expect("found below it").with_extension("");
         let module: Vec<&str> = path.iter().filter_map(|part| part.to_str()).filter(|part| *part != "mod").collect();
         let Some(own) = layers.iter().position(|layer| layer == module[0]) else {

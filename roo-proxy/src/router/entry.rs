@@ -166,7 +166,7 @@ impl Entry {
     }
 
     /// An entry in no table and without metrics, for requests that a policy makes itself.
-    pub(crate) fn for_subrequests(origin: Arc<str>, route: impl Into<Route>) -> Entry {
+    pub(crate) fn for_subrequests(origin: Arc<str>, route: Route) -> Entry {
         let mut entry = Entry { measures: RouteMeasures::none().into(), ..Entry::named(origin, route) };
         // Policies have their own fallbacks and short timeouts.
         entry.upstreams_mut().options.waits_for_restart = false;
