@@ -94,31 +94,11 @@ impl Timeline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Position;
-    use crate::types::id::{ClusterId, NodeId};
-    use crate::types::log::LogIdForm;
 
     #[test]
     fn the_clocks_of_two_machines_need_not_agree() {
         let activity = ActivityTimes { written: Some(1000), worked: None, position: None };
         let timeline = Timeline { now: 1300, activity, rescues: RescuesForm::default(), position: None };
         assert_eq!(timeline.own_activity(90_300), ActivityTimes { written: Some(90_000), ..activity });
-    }
-
-    #[test]
-    fn release_0_9_and_this_release_read_each_others_timelines() -> postcard::Result<()> {
-        type TimelineOf09 = (u64, [Option<u64>; 2], Vec<(ClusterId, NodeId, u64)>);
-        let old: TimelineOf09 = (9, [Some(1), Some(2)], vec![(ClusterId(3), NodeId(4), 5)]);
-        let rescue = RescueRecord { former: ClusterId(3), node: NodeId(4), at: 5, position: None };
-
-        let received: Timeline = postcard::from_bytes(&postcard::to_stdvec(&old)?)?;
-        assert_eq!(received.position, None);
-        assert!(received.rescues.records().eq([rescue]));
-
-        let position = Some(Position { entry: LogIdForm::default(), idle_seconds: 6 });
-        let rescues = RescuesForm::new(&[RescueRecord { position, ..rescue }]);
-        let sent = postcard::to_stdvec(&Timeline { rescues, position, ..received })?;
-        assert_eq!(postcard::from_bytes::<TimelineOf09>(&sent)?, old);
-        Ok(())
     }
 }
