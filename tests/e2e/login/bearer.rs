@@ -30,7 +30,8 @@ async fn a_scoped_token_is_accepted_and_wrong_tokens_are_limited_and_audited() -
     is_refused(&call(&visitor, &token, Method::GET, "/roo/v1/tokens").await?, 403, "not-allowed")?;
 
     for guess in 0..10 {
-        let refused = call(&visitor, &format!("guess-{guess}"), Method::GET, "/roo/v1/status").await?;
+        let path = if guess % 2 == 0 { "/roo/v1/status" } else { "/no-such-path" };
+        let refused = call(&visitor, &format!("guess-{guess}"), Method::GET, path).await?;
         is_refused(&refused, 403, "wrong-token")?;
     }
     is_refused(&call(&visitor, "guess", Method::GET, "/roo/v1/status").await?, 429, "too-many-wrong-tokens")?;
@@ -38,7 +39,8 @@ async fn a_scoped_token_is_accepted_and_wrong_tokens_are_limited_and_audited() -
 
     until("the calls are audited", async || {
         let log = std::fs::read_to_string(&audit)?;
-        ensure!(log.contains("/roo/v1/kv/ci/a") && log.matches("/roo/v1/status").count() == 10, "{log}");
+        let guesses = ["/roo/v1/status", "/no-such-path"].map(|path| log.matches(path).count());
+        ensure!(log.contains("/roo/v1/kv/ci/a") && guesses == [5, 5], "{log}");
         Ok(())
     })
     .await

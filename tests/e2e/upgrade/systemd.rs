@@ -73,6 +73,7 @@ async fn a_failed_reload_says_why_and_keeps_the_former_settings() -> Result<()> 
 
     for (setting, reason) in [
         (("ROO_ACCESS_LOG_MASK", "many"), "ROO_ACCESS_LOG_MASK: invalid mask"),
+        (("ROO_ACCESS_LOG", "/no/such/directory/access.log"), "cannot write the access log /no/such/directory/"),
         (("ROO_DISPATCH", "127.0.0.1:0"), "only a restart can change --dispatch (ROO_DISPATCH)"),
     ] {
         let refused = unit_command(&running, "reload", &[setting]).await?.output().await?;

@@ -287,7 +287,7 @@ impl Rights {
             }
             Lack::OutOfScope => {
                 ApiError::new(StatusCode::FORBIDDEN, "not-allowed", format!("the token `{}` may not {what}", self.who))
-                    .hint("`roo token ls` shows its permissions; `roo token add` creates another token")
+                    .hint("an administrator sees its permissions in `roo token ls`, and can add another token")
             }
         }
     }

@@ -1,7 +1,10 @@
 //! Checks the settings of the next process before a handover begins.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
+use roo_proxy::AccessTo;
+use rustix::fs::OFlags;
 use tokio::sync::mpsc;
 
 use crate::app::check_route_file;
@@ -15,22 +18,33 @@ pub(in crate::app) struct Reloads {
     pub(super) requests: mpsc::Receiver<Reload>,
     flags: BTreeMap<String, String>,
     running: RestartSettings,
+    access_log: Option<PathBuf>,
 }
 
 impl Reloads {
     pub(in crate::app) fn listen(flags: &BTreeMap<String, String>, config: &Config) -> Self {
-        Self { requests: reload::listen(), flags: flags.clone(), running: RestartSettings::of(config) }
+        Self {
+            requests: reload::listen(),
+            flags: flags.clone(),
+            running: RestartSettings::of(config),
+            access_log: access_log_of(config),
+        }
     }
 
     /// Refuses an environment with an invalid setting, or with one that needs a restart.
     pub(super) async fn check(&self, environment: Environment) -> Result<(), String> {
         let flags = self.flags.clone();
         let running = self.running.clone();
+        let access_log = self.access_log.clone();
         let checked = spawn_blocking(move || {
             let next = Config::resolve(Mode::Run, &flags, &Variables(&environment));
             let next = next.map_err(|mistakes| mistakes.to_string())?;
             check_route_file(&next).map_err(|failure| failure.to_string())?;
-            running.check(&next)
+            running.check(&next)?;
+
+            // A node starts without its log if it must, but a reload must not replace a working log by none.
+            let new_log = access_log_of(&next).filter(|path| access_log.as_ref() != Some(path));
+            new_log.map_or(Ok(()), |path| check_writable(&path))
         });
         checked.await.map_err(|error| format!("cannot read the settings: {error}"))?
     }
@@ -46,4 +60,20 @@ impl Reloads {
             tracing::warn!("the upgrade does not apply all settings: {changes}");
         }
     }
+}
+
+fn access_log_of(config: &Config) -> Option<PathBuf> {
+    match &config.access_log.as_ref()?.to {
+        AccessTo::File(path) => Some(path.clone()),
+        AccessTo::Stdout => None,
+    }
+}
+
+fn check_writable(access_log: &Path) -> Result<(), String> {
+    // Without `NONBLOCK`, opening a FIFO waits for a reader.
+    let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    rustix::fs::open(access_log, flags, rustix::fs::Mode::from_raw_mode(0o640)).map(drop).map_err(|error| {
+        let path = access_log.display();
+        format!("cannot write the access log {path}: {error}; set ROO_ACCESS_LOG to a file that Roo may write")
+    })
 }

@@ -108,7 +108,9 @@ pub(crate) fn check_path(api: &Api, path: &str, rights: &Result<Rights, ApiError
     if api.is_exempt(path, Exempt::FromLogin) {
         return Ok(());
     }
-    if !path.starts_with("/roo/v1/") && !api.is_exempt(path, Exempt::FromPrefix) {
+    // A wrong token has counted toward the limit, so it must be refused and audited on any path.
+    let has_wrong_token = rights.as_ref().is_err_and(|refusal| refusal.code == "wrong-token");
+    if !has_wrong_token && !path.starts_with("/roo/v1/") && !api.is_exempt(path, Exempt::FromPrefix) {
         return Err(ApiError::not_found(format!("there is no {path} here")).hint("the dashboard is at /"));
     }
     rights.as_ref().map(drop).map_err(ApiError::clone)

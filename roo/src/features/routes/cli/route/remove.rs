@@ -67,7 +67,9 @@ async fn report_others(client: &ClientArgs, rule: &RuleKey, is_removed: bool) {
 async fn remove_all(client: &ClientArgs, target: &Target, consent: Consent) -> Result<(), Failure> {
     let routes = routes_of(client, target, "linearizable").await?;
     if routes.is_empty() {
-        return Err(Failure::Failed(format!("there is no route for {target}; `roo route ls` lists the routes")));
+        return Err(Failure::Failed(format!(
+            "there is no route for {target} that this token may read; `roo route ls` lists them"
+        )));
     }
     let transaction = transaction(target, &routes)?;
 
