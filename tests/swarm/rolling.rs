@@ -46,8 +46,9 @@ pub async fn a_rolling_update_loses_no_request(fleet: &mut Fleet) -> Result<()> 
 async fn every_variable_is_passed_on(manager: &Engine) -> Result<()> {
     let text = std::fs::read_to_string(deploy::repository("roo-docker-compose.yml"))?;
     let names = text.lines().filter_map(|line| line.trim().split_once(':')).map(|(name, _)| name);
-    // Docker fills in the name of the service.
-    let names: Vec<&str> = names.filter(|name| name.starts_with("ROO_") && *name != "ROO_SERVICE").collect();
+    let filled_in_by_docker = ["ROO_SERVICE", "ROO_MACHINE_NAME"];
+    let names: Vec<&str> =
+        names.filter(|name| name.starts_with("ROO_") && !filled_in_by_docker.contains(name)).collect();
     ensure!(names.len() > 70, "{names:?}");
     let variables: Vec<_> = names.into_iter().zip(1000..).map(|(name, n)| (name.to_owned(), n.to_string())).collect();
     let passed = passed_variables(manager, &variables).await?;
