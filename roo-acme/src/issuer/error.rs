@@ -229,7 +229,8 @@ impl From<InternalError> for IssueError {
 }
 
 fn kind_of(fault: &Fault, now: Timestamp) -> (FailureKind, Option<Timestamp>) {
-    let (asked, longest) = (fault.retry_after(), backoff::UNREACHABLE.longest);
+    let asked = fault.retry_after();
+    let longest = backoff::UNREACHABLE.longest;
     let at = |wait| later(now, wait);
     match fault {
         // A short limit is waited out; the delays after refusals would soon be far longer than it.

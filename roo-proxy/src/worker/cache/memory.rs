@@ -24,7 +24,8 @@ impl Charge {
 
     /// False if the limit does not allow it.
     pub(super) fn grow(&mut self, cache: &Cache, bytes: usize) -> bool {
-        let (bytes, limit) = (bytes as u64, cache.bytes_max);
+        let bytes = bytes as u64;
+        let limit = cache.bytes_max;
         for _ in 0..COLLECTIONS_MAX {
             if self.used.fetch_add(bytes, Relaxed) + bytes <= limit {
                 self.bytes += bytes;

@@ -86,7 +86,8 @@ fn descriptors(node: &Node, connections: u64) -> Option<Finding> {
         Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => limit,
         Err(_) => 0,
     };
-    let (clients, is_exhausted) = (fd_limit::clients_within(limit), open >= limit / 10 * 9);
+    let clients = fd_limit::clients_within(limit);
+    let is_exhausted = open >= limit / 10 * 9;
     let message = if is_exhausted {
         format!("{node} has {open} of {limit} file descriptors open")
     } else if clients < connections {

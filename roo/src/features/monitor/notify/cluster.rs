@@ -31,7 +31,8 @@ pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
     let ttl = (notifier.interval * LOCK_TTL_INTERVALS).max(LOCK_TTL_MIN);
     stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await;
     singleton::with_lock(notifier.monitor.store.clone(), LOCK.to_owned(), ttl, stopping.clone(), move |locks, lock| {
-        let (notifier, stopping) = (notifier.clone(), stopping.clone());
+        let notifier = notifier.clone();
+        let stopping = stopping.clone();
         async move {
             let _reset = ResetQueued;
             report(&notifier, &locks, &lock, &stopping).await;

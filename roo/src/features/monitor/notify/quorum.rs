@@ -33,7 +33,9 @@ pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
         let has_reported = monitor.has_reported_quorum_loss.load(Ordering::Relaxed);
         Peer { has_leader: monitor.store.status().phase == Phase::Ready, has_reported }
     });
-    let (mut outbox, mut debounce, mut retry) = (Outbox::default(), Debounce::new(notifier.checks), Retry::default());
+    let mut outbox = Outbox::default();
+    let mut debounce = Debounce::new(notifier.checks);
+    let mut retry = Retry::default();
     let checks = async {
         loop {
             tokio::time::sleep(notifier.interval).await;

@@ -314,7 +314,8 @@ impl Disk {
         path: impl Into<PathBuf>,
         task: fn(&Lookup, &Path) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
-        let (roots, is_private) = (shared.config.file_roots.clone(), shared.is_private_file.get().copied());
+        let roots = shared.config.file_roots.clone();
+        let is_private = shared.is_private_file.get().copied();
         let (directory, path) = (self.directory.clone(), path.into());
         let downloads = self.downloads(shared).await;
         let run = blocking(move || task(&Lookup::new(roots, directory, is_private, downloads)?, &path));
