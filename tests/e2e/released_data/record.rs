@@ -13,6 +13,7 @@ use crate::support::api::Api;
 use crate::support::cli::ok;
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
+use crate::support::docker::{Daemon, State};
 use crate::support::pebble::Pebble;
 use crate::support::pki::Pki;
 use crate::support::ports::free_address;
@@ -33,11 +34,12 @@ async fn write_fixture() -> Result<()> {
     std::fs::create_dir_all(&out)?;
     let context = Context::new();
     create_internal_ca(&context).await?;
+    write_label_settings(&context).await?;
 
     let http_port = free_address()?.port();
     let pebble = Pebble::start(&context, http_port, Ipv4Addr::LOCALHOST).await?;
     let (directory, ca_file) = (pebble.directory(), pebble.ca_file.display().to_string());
-    let start = Start::new(&context, "data").secret()?.without_authority().http(http_port);
+    let start = Start::new(&context, "data").secret()?.without_authority().default_lock().http(http_port);
     let mut node = start.args(["--acme-directory", &directory, "--acme-ca-file", &ca_file]).spawn().await?;
     node.ready().await?;
 
@@ -53,6 +55,7 @@ async fn write_fixture() -> Result<()> {
     hosts.extend(write_exceptions(&node, "early").await?);
     write_revocation_lists(&node, "early").await?;
     write_level_8(&node, "early").await?;
+    paths.extend(write_level_9(&node, "early").await?);
     force_snapshot(&context, &node).await?;
     paths.extend(write_entries(&node, "late").await?);
     hosts.extend(write_applied_set(&context, &node, "late").await?);
@@ -60,8 +63,10 @@ async fn write_fixture() -> Result<()> {
     hosts.extend(write_exceptions(&node, "late").await?);
     write_revocation_lists(&node, "late").await?;
     write_level_8(&node, "late").await?;
-    ok(&node, &["api", "lock"]).await?;
-    expected["is_locked"] = true.into();
+    paths.extend(write_level_9(&node, "late").await?);
+    // The node has stored the default lock, which yields to the `ROO_API_LOCKED=false` of the tests.
+    expected["is_locked"] = false.into();
+    paths.extend(["kv/com.roo.api-lock", "kv/com.roo.label-settings"].map(str::to_owned));
     for host in hosts {
         let (status, line) = serve(&node, &host).await?;
         expected["served"][host] = json!([status, line]);
@@ -92,6 +97,15 @@ async fn create_internal_ca(context: &Context) -> Result<()> {
     let mut node = Start::new(context, "data").secret()?.spawn().await?;
     node.ready().await?;
     node.https_client().await?;
+    node.stop().await
+}
+
+/// Only a node that reads Docker's labels stores these settings.
+async fn write_label_settings(context: &Context) -> Result<()> {
+    let daemon = Daemon::start(context, "docker", State::default())?;
+    let start = Start::new(context, "data").secret()?.args(daemon.args());
+    let mut node = start.args(["--labels-from", "traefik", "--traefik-entrypoints", "none"]).spawn().await?;
+    until("the settings are stored", async || get(&node.api, "/roo/v1/kv/com.roo.label-settings").await).await?;
     node.stop().await
 }
 
@@ -289,6 +303,46 @@ async fn write_level_8(node: &Node, name: &str) -> Result<()> {
     let id = format!("route-policy:{policy}/{host}");
     until("the finding is accepted", async || ok(node, &["doctor", "accept", &id, "--reason", name]).await).await?;
     Ok(())
+}
+
+/// Writes routes with the fields of feature level 9 and with credentials, a token for hosts, and accepts a finding about a route.
+/// Returns the API paths that show the routes, with their secrets.
+async fn write_level_9(node: &Node, name: &str) -> Result<Vec<String>> {
+    let to = "http://127.0.0.1:9";
+    let public = json!({ "to": to, "no_inherit": true });
+    let downloads = json!({
+        "to": to,
+        "standby": "http://127.0.0.2:9",
+        "health": { "path": "/", "skip_standby": true },
+        "accel_redirect": { "/protected/": "/srv/shop/private" },
+        "accel_deny": r"/\.",
+    });
+    // The key is a secret and the header a credential, so the sealed record has both parts.
+    let jwt = json!({ "key": "a key for the fixture that protects nothing", "algorithms": "HS256", "audience": "*" });
+    let api = json!({
+        "to": to,
+        "auth": { "jwt": jwt },
+        "headers": { "request": { "set": { "x-api-token": "a-credential-for-the-fixture" } } },
+    });
+
+    let mut paths = Vec::new();
+    for (rule, route) in [
+        (format!("{name}.test:http/admin/public/"), public),
+        (format!("invoices.{name}.test:http"), downloads),
+        (format!("api.{name}.test:http"), api),
+    ] {
+        node.route(&rule, &route.to_string()).await?;
+        paths.push(format!("kv/com.roo.host:{rule}"));
+    }
+
+    add_token(node, &[&format!("{name}-previews"), "--host", &format!("*.preview.{name}.test")]).await?;
+
+    // Doctor reports a weight without a second rule. The acceptance has a digest of `match`.
+    let rule = format!("canary.{name}.test:http/api/");
+    ok(node, &["route", "add", &rule, "--respond", "hello", "--weight", "50", "--match-method", "GET"]).await?;
+    let id = format!("route:{rule}");
+    until("the finding is accepted", async || ok(node, &["doctor", "accept", &id, "--reason", name]).await).await?;
+    Ok(paths)
 }
 
 /// A snapshot is due after 16 MiB of log. Zeros keep the archive small.
