@@ -65,7 +65,7 @@ lint: ## Checks the formatting, and runs clippy
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 
-# What CI runs, plus API documentation, dependency licences, advisories and the crates' released items. Changes no file; `make fix` does.
+# What CI runs, plus API documentation, dependency licences and advisories. Changes no file; `make fix` does.
 verify: lint ## Runs what CI runs, and checks API documentation, licences and advisories
 	misc/testing/verify.sh
 	$(MAKE) test

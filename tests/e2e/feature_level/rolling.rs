@@ -1,12 +1,13 @@
-//! A rolling upgrade from the binary of the previous release, while clients write.
+//! A rolling upgrade from the binary of the previous release, and a rollback to that binary.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use roo_kv::FEATURE_LEVEL;
+use roo_kv::{FEATURE_LEVEL, OLDEST_LEVEL};
+use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::host::Host;
@@ -19,6 +20,27 @@ use crate::support::ports::free_port_at;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
+
+fn previous_release() -> Result<PathBuf> {
+    Ok(std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?)
+}
+
+/// A ready cluster that runs `program`. From its first restart on, each host keeps its API port.
+async fn three_hosts(context: &Context, program: &Path) -> Result<Vec<Host>> {
+    let addresses = free_addresses(3)?;
+    let peers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+
+    let mut hosts = Vec::new();
+    for (name, address) in ["a", "b", "c"].into_iter().zip(addresses) {
+        let mut host = Host::new(context, name, address, &peers, program).await?;
+        host.start = host.start.clone().api(free_port_at(&[address.ip()])?);
+        hosts.push(host);
+    }
+    for host in &hosts {
+        host.node.ready().await?;
+    }
+    Ok(hosts)
+}
 
 /// Writes new keys through each node in turn, and returns the numbers of the acknowledged ones.
 async fn write(apis: Vec<Api>, count: Arc<AtomicUsize>, stop: CancellationToken) -> Vec<usize> {
@@ -78,19 +100,9 @@ async fn restart_from_a_snapshot(hosts: &mut [Host], index: usize, program: &Pat
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the binary of the previous release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
-    let old = std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?;
+    let old = previous_release()?;
     let (context, upstream, new) = (Context::new(), Upstream::saying("content").await?, roo_bin());
-    let addresses = free_addresses(3)?;
-    let peers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let mut hosts = Vec::new();
-    for (name, address) in ["a", "b", "c"].into_iter().zip(addresses) {
-        let mut host = Host::new(&context, name, address, &peers, &old).await?;
-        host.start = host.start.clone().api(free_port_at(&[address.ip()])?);
-        hosts.push(host);
-    }
-    for host in &hosts {
-        host.node.ready().await?;
-    }
+    let mut hosts = three_hosts(&context, &old).await?;
     // This restart fixes the API's port, so that the writer finds each node again.
     for host in &mut hosts {
         host.restart(&old).await?;
@@ -166,4 +178,100 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     let refusal = hosts[0].refusal(&old).await?;
     ensure!(refusal.contains(&format!("feature level {FEATURE_LEVEL}")), "{refusal}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of the previous release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+async fn a_pinned_cluster_rolls_back_with_what_the_new_release_wrote() -> Result<()> {
+    const CREDENTIAL: &str = "a-credential-for-the-upstream";
+    let old = previous_release()?;
+    let (context, upstream) = (Context::new(), Upstream::saying("content").await?);
+    let mut hosts = three_hosts(&context, &old).await?;
+    hosts[0].start = hosts[0].start.clone().environment("ROO_FEATURE_LEVEL", OLDEST_LEVEL.to_string());
+    for host in &mut hosts {
+        host.restart(&roo_bin()).await?;
+    }
+
+    // At the next level, the credential and the lease would be stored in a form that the old release cannot read.
+    let node = &hosts[1].node;
+    let route = json!({ "to": upstream.url(), "headers": { "request": { "set": { "x-api-token": CREDENTIAL } } } });
+    until("the route is written", async || node.route("shop.test:http", &route.to_string()).await).await?;
+    ensure!(protect(node, &upstream.url()).await?.status.is_success());
+    let lease = ok(node, &["lease", "grant", "1h"]).await?;
+    ok(node, &["kv", "put", "leased", "held", "--lease", lease.trim()]).await?;
+
+    for host in &mut hosts {
+        host.restart(&old).await?;
+    }
+    for host in &hosts {
+        has_level(&host.node, OLDEST_LEVEL).await?;
+        host.answers("/", 200).await?;
+        host.answers("/admin/users", 401).await?;
+
+        let read = async |key: &str| until(key, async || host.node.api.value(key).await?.context("missing")).await;
+        assert_eq!(read("leased").await?, "held");
+        ensure!(read("com.roo.host:shop.test:http").await?.contains(CREDENTIAL));
+    }
+    Ok(())
+}
+
+/// The status of a read without a token.
+async fn anonymous_status(host: &Host) -> Result<u16> {
+    let api = Api { address: host.node.api.address, token: None };
+    Ok(api.get("/roo/v1/kvs?level=stale").await?.status.as_u16())
+}
+
+async fn all_answer_anonymous_reads_with(hosts: &[Host], status: u16) -> Result<()> {
+    for host in hosts {
+        until("the node follows the lock", async || {
+            ensure!(anonymous_status(host).await? == status, "{}", host.node.raft);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Upgrades a host, rolls it back, and then upgrades all. No node may admit a caller without a token after any step.
+async fn stays_locked(hosts: &mut [Host], old: &Path, new: &Path) -> Result<()> {
+    for (index, program) in [(0, new), (0, old), (0, new), (1, new), (2, new)] {
+        hosts[index].restart(program).await?;
+        for host in &*hosts {
+            let status = anonymous_status(host).await?;
+            ensure!(status == 401, "{} answers {status} after host {index} ran {}", host.node.raft, program.display());
+        }
+    }
+    has_level(&hosts[0].node, FEATURE_LEVEL).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of the previous release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+async fn an_api_that_the_old_release_locked_stays_locked_on_both_releases() -> Result<()> {
+    let old = previous_release()?;
+    let context = Context::new();
+    // The hosts have `ROO_API_LOCKED=false`, so the default cannot be what locks them.
+    let mut hosts = three_hosts(&context, &old).await?;
+    all_answer_anonymous_reads_with(&hosts, 200).await?;
+
+    ok(&hosts[0].node, &["api", "lock"]).await?;
+    all_answer_anonymous_reads_with(&hosts, 401).await?;
+    stays_locked(&mut hosts, &old, &roo_bin()).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of the previous release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+async fn the_first_upgraded_node_locks_the_old_nodes_also_for_a_rollback() -> Result<()> {
+    let old = previous_release()?;
+    let context = Context::new();
+    let mut hosts = three_hosts(&context, &old).await?;
+    for host in &mut hosts {
+        host.start = host.start.clone().default_lock();
+    }
+    all_answer_anonymous_reads_with(&hosts, 200).await?;
+
+    hosts[0].restart(&roo_bin()).await?;
+    all_answer_anonymous_reads_with(&hosts, 401).await?;
+    // A linearizable read waits until the upgraded node has applied the lock that it stored.
+    ensure!(hosts[0].node.api.value("com.roo.api-lock").await?.is_some());
+    stays_locked(&mut hosts, &old, &roo_bin()).await
 }
