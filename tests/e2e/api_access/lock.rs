@@ -64,6 +64,24 @@ async fn a_new_node_refuses_and_logs_callers_without_a_token() -> Result<()> {
 }
 
 #[tokio::test]
+async fn after_the_lock_command_a_refusal_does_not_advise_the_setting() -> Result<()> {
+    let context = Context::new();
+    let node = start(&Start::new(&context, "node").secret()?).await?;
+    ok(&node, &["api", "lock"]).await?;
+
+    let refusal = as_caller(&node, None).get(KEYS).await?.text();
+    let line = until("the refusal is logged", async || {
+        let log = node.process.output();
+        log.lines().find(|line| line.contains("refused an API call")).map(str::to_owned).context("it is not")
+    })
+    .await?;
+    for advice in [refusal, line] {
+        ensure!(advice.contains("`roo api unlock`") && !advice.contains("ROO_API_LOCKED"), "{advice}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn each_start_follows_the_stored_choice_and_then_the_setting() -> Result<()> {
     let context = Context::new();
     let unset = Start::new(&context, "node").secret()?.default_lock();

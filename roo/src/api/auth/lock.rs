@@ -92,10 +92,19 @@ impl ApiLock {
         if self.is_pending.load(Ordering::Acquire) {
             return false;
         }
-        match self.stored_choice().unwrap_or_else(|| *self.last_choice.lock()) {
+        match self.choice() {
             Choice::Locked => false,
             Choice::Unlocked => true,
             Choice::None => self.is_unlocked_by_setting,
+        }
+    }
+
+    /// How to unlock the API, for a hint. By rule 1, the setting is no way after `roo api lock`.
+    pub(crate) fn how_to_unlock(&self) -> &'static str {
+        if self.is_pending.load(Ordering::Acquire) || self.choice() == Choice::Locked {
+            "run `roo api unlock`"
+        } else {
+            "run `roo api unlock`, or start the node with ROO_API_LOCKED=false"
         }
     }
 
@@ -103,6 +112,10 @@ impl ApiLock {
     pub(crate) async fn wait_until_known(&self) {
         let mut revision = self.serving_revision.clone();
         let _ = tokio::time::timeout_at(self.started + START_HOLD, revision.wait_for(Option::is_some)).await;
+    }
+
+    fn choice(&self) -> Choice {
+        self.stored_choice().unwrap_or_else(|| *self.last_choice.lock())
     }
 
     /// Reads the node's own state and not a mirror of it, so the answer is never older than the data that it guards.

@@ -131,12 +131,13 @@ impl ApiError {
             .hint("`roo token` prints the root token; `roo token ls` lists the scoped tokens")
     }
 
-    pub(crate) fn locked() -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, "token-needed", "the API is locked, so this call needs a token").hint(
+    pub(crate) fn locked(lock: &lock::ApiLock) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, "token-needed", "the API is locked, so this call needs a token").hint(format!(
             "send `Authorization: Bearer <token>`, or give the CLI ROO_TOKEN. On a node, `roo token` prints the root token and \
              `roo token add` creates others; run the CLI there with sudo, `docker exec` or --data-dir. To admit private \
-             addresses without a token, run `roo api unlock`, or start the node with ROO_API_LOCKED=false",
-        )
+             addresses without a token, {}",
+            lock.how_to_unlock(),
+        ))
     }
 
     /// For a node that may be unlocked, but has not caught up with its cluster yet.
@@ -185,7 +186,7 @@ impl Caller {
         let address = Some(client.peer.ip().to_canonical());
         let rights = match rights {
             Ok(rights) if rights.is_anonymous() && api.lock.is_locked() => {
-                Err(if api.lock.may_be_unlocked() { ApiError::lock_unknown() } else { ApiError::locked() })
+                Err(if api.lock.may_be_unlocked() { ApiError::lock_unknown() } else { ApiError::locked(&api.lock) })
             }
             Ok(rights) if rights.is_anonymous() && api.sessions.control.is_relayed(client.peer.ip(), api.port) => {
                 Err(refusals::relayed(client.peer.ip()))
@@ -226,7 +227,7 @@ impl Caller {
             Err("wrong-token") => true,
             Err("too-many-wrong-tokens") => false,
             Err("token-needed") => {
-                api.refusals.log(self.client.peer.ip(), request.uri().path());
+                api.refusals.log(self.client.peer.ip(), request.uri().path(), api.lock.how_to_unlock());
                 audited
             }
             _ => audited,

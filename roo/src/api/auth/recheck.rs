@@ -21,7 +21,7 @@ impl Api {
         match (&rights.session, &rights.token) {
             (Some(session), _) => session.rights(self)?.map(drop).ok_or_else(ApiError::token_needed),
             (None, Some(token)) => self.policy.rights_of(token.as_str()).map(drop).ok_or_else(ApiError::wrong_token),
-            (None, None) if self.lock.is_locked() => Err(ApiError::locked()),
+            (None, None) if self.lock.is_locked() => Err(ApiError::locked(&self.lock)),
             (None, None) => Ok(()),
         }
     }

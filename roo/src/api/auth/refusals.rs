@@ -25,7 +25,7 @@ struct Window {
 }
 
 impl Refusals {
-    pub(super) fn log(&self, address: IpAddr, path: &str) {
+    pub(super) fn log(&self, address: IpAddr, path: &str, how_to_unlock: &str) {
         // The CLI and the dashboard call this path to find out whether they need a token.
         if path == "/roo/v1/session" {
             return;
@@ -36,8 +36,8 @@ impl Refusals {
             tracing::warn!(
                 client = %address,
                 path,
-                "refused an API call without a token; give the caller a token from `roo token add`, or admit private \
-                 addresses with `roo api unlock` or ROO_API_LOCKED=false"
+                "refused an API call without a token; give the caller a token from `roo token add`. To admit private \
+                 addresses, {how_to_unlock}"
             );
         }
     }
