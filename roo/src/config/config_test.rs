@@ -375,7 +375,7 @@ fn an_unknown_variable_gets_a_suggestion_only_for_a_similar_name() {
     {
         assert!(warnings(name).ends_with(&format!("did you mean {meant}?")), "{}", warnings(name));
     }
-    for name in ["ROO_COLOUR", "ROO_BANANA", "ROO_ZONE"] {
+    for name in ["ROO_COLOUR", "ROO_BANANA", "ROO_ZONE", "ROO_ACME_REHEARSAL", "ROO_GOSSIP_REQUIRE_TLS"] {
         assert_eq!(warnings(name), format!("ignoring unknown environment variable {name}"));
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::setting::{Literals, SETTINGS, Setting};
 use super::source::{Origin, Written};
-use super::spelling::{Meaning, fold, meaning};
+use super::spelling::{Meaning, fold, meaning, suggestion};
 use crate::input::{json, nearest, quote};
 
 /// Keys of the original that it never acted on, or that have no meaning any more.
@@ -161,7 +161,7 @@ impl ConfigFile {
             } else if contains(WITHOUT_EFFECT, &entry.key) || contains(&[BOOTSTRAP_HOSTS], &entry.key) {
                 format!("{key} is a key of legacy Roo and has no effect in this version")
             } else {
-                let similar = nearest(&entry.key, known_keys()).map(|name| format!("; did you mean `{name}`?"));
+                let similar = suggestion(&entry.key, known_keys()).map(|name| format!("; did you mean `{name}`?"));
                 format!("ignoring unknown key {key}{}", similar.unwrap_or_default())
             });
         };
@@ -289,6 +289,14 @@ mod tests {
         assert!(all.contains("`SwarmRole` never had an effect"), "{all}");
         assert!(all.contains("`LogDB` is a key of legacy Roo"), "{all}");
         assert!(all.contains("`Cluster.DSN`; did you mean `Cluster.DNS`?"), "{all}");
+    }
+
+    #[test]
+    fn a_key_without_a_close_name_gets_no_suggestion() {
+        for key in ["acme_rehearsal", "gossip_require_tls"] {
+            let warnings = file(&format!(r#"{{"{key}": true}}"#)).warnings().concat();
+            assert!(warnings.ends_with(&format!("ignoring unknown key `{key}`")), "{warnings}");
+        }
     }
 
     #[test]

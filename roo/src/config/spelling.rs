@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::setting::{SETTINGS, Setting};
+use crate::input::nearest;
 
 /// What a name stands for.
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +20,17 @@ pub(super) fn meaning(name: &str) -> Option<Meaning> {
     static MEANINGS: LazyLock<BTreeMap<String, Meaning>> = LazyLock::new(|| spellings().collect());
     let folded = fold(name);
     MEANINGS.get(&folded).or_else(|| MEANINGS.get(folded.strip_prefix("roo")?)).copied()
+}
+
+/// The known name for "did you mean". A common start is not enough: `acme_rehearsal` is not close to `acme_email`.
+pub(super) fn suggestion(name: &str, known: impl Iterator<Item = String>) -> Option<String> {
+    nearest(name, known.filter(|known| is_close(name, known)))
+}
+
+/// Compares two names without `ROO_`, which alone makes them look similar.
+fn is_close(name: &str, known: &str) -> bool {
+    let [name, known] = [name, known].map(|it| fold(it).trim_start_matches("roo").to_owned());
+    known.contains(&name) || name.contains(&known) || strsim::osa_distance(&name, &known) <= known.len() / 3
 }
 
 /// `name` in lower case and without punctuation.

@@ -2,8 +2,8 @@
 
 use super::setting::{SETTINGS, Setting, by_name};
 use super::source::{Origin, Sources, Written, unquoted};
-use super::spelling::{fold, meaning};
-use crate::input::{boolean, nearest, printable};
+use super::spelling::{meaning, suggestion};
+use crate::input::{boolean, printable};
 
 /// Names that start with `ROO_` and belong to subcommands or the stack file, not to the daemon.
 const OTHER_NAMES: &[&str] = &[
@@ -54,17 +54,11 @@ fn unknown_variables(sources: &Sources<'_>) -> Vec<String> {
     names.retain(|name| !OTHER_NAMES.contains(&name.as_str()) && meaning(name).is_none());
     names.sort();
     let warning = |name: String| {
-        let similar = nearest(&name, known().filter(|known| is_related(&name, known)));
+        let similar = suggestion(&name, known());
         let hint = similar.map(|known| format!("; did you mean {known}?")).unwrap_or_default();
         format!("ignoring unknown environment variable {}{hint}", printable(&name))
     };
     names.into_iter().map(warning).collect()
-}
-
-/// Compares two variables without `ROO_`, which alone makes them look similar.
-fn is_related(name: &str, known: &str) -> bool {
-    let [name, known] = [name, known].map(|variable| fold(variable).replacen("roo", "", 1));
-    known.contains(&name) || name.contains(&known) || strsim::osa_distance(&name, &known) <= known.len() / 3
 }
 
 fn overridden_variables(sources: &Sources<'_>, setting: &Setting) -> Vec<String> {
