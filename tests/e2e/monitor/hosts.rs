@@ -90,3 +90,16 @@ async fn a_removal_names_what_remains_and_all_removes_it_in_one_write() -> Resul
     assert_eq!(node.api.get("/roo/v1/routes").await?.header("x-roo-total"), "1");
     Ok(())
 }
+
+#[tokio::test]
+async fn the_removal_of_a_missing_https_route_names_the_http_route() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::saying("hello").await?;
+    let node = shop_and_blog(&context, &upstream).await?;
+
+    let printed = cli::text(&cli::roo(Some(&node), &["route", "rm", "blog.test"]).await?);
+    for part in ["there is no route blog.test:https", "blog.test has 1 route:", "  blog.test:http\n"] {
+        ensure!(printed.contains(part), "{printed}");
+    }
+    Ok(())
+}

@@ -56,7 +56,11 @@ async fn report_others(client: &ClientArgs, rule: &RuleKey, is_removed: bool) {
         return;
     }
 
-    client.report(format_args!("{host} still has {}:", output::counted(others.len(), "other route")));
+    if is_removed {
+        client.report(format_args!("{host} still has {}:", output::counted(others.len(), "other route")));
+    } else {
+        client.report(format_args!("{host} has {}:", output::counted(others.len(), "route")));
+    }
     others.keys().take(NAMED_MAX).for_each(|other| client.report(format_args!("  {other}")));
     if others.len() > NAMED_MAX {
         client.report(format_args!("  and {} more", others.len() - NAMED_MAX));
