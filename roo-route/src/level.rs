@@ -8,27 +8,43 @@ use crate::policy::{NamedPolicy, Settings};
 /// The level of the oldest release that a cluster may have. Most routes need no more.
 pub const BASE_LEVEL: u8 = 8;
 
-/// The level of `"audience": "*"`. Earlier releases take `*` for the name of an audience, and refuse every token.
-const ANY_AUDIENCE_LEVEL: u8 = 9;
+/// Earlier releases take `*` for the name of an audience, and refuse every token.
+const ANY_AUDIENCE: NewField = NewField { name: "auth.jwt.audience: *", level: 9 };
+
+/// A field, or a value of a field, that needs more than [`BASE_LEVEL`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewField {
+    /// For messages, such as `health.skip_standby`.
+    pub name: &'static str,
+    /// The lowest feature level at which every node understands it.
+    pub level: u8,
+}
 
 impl Route {
     /// The lowest feature level at which every node understands it.
     pub fn feature_level(&self) -> u8 {
-        level_of(&self.tree(), self.settings())
+        self.newest_field().map_or(BASE_LEVEL, |field| field.level)
+    }
+
+    /// The field that needs the highest feature level.
+    pub fn newest_field(&self) -> Option<NewField> {
+        newest_field(&self.tree(), self.settings())
     }
 }
 
 impl NamedPolicy {
-    /// The lowest feature level at which every node understands it.
-    pub fn feature_level(&self) -> u8 {
-        level_of(self.tree(), self.settings())
+    /// The field that needs the highest feature level.
+    pub fn newest_field(&self) -> Option<NewField> {
+        newest_field(self.tree(), self.settings())
     }
 }
 
-fn level_of(tree: &Parsed, settings: &Settings) -> u8 {
+fn newest_field(tree: &Parsed, settings: &Settings) -> Option<NewField> {
     let jwt = settings.auth.as_ref().and_then(|auth| auth.jwt.as_ref());
-    let of_values = if jwt.is_some_and(|jwt| jwt.accepts_any_audience()) { ANY_AUDIENCE_LEVEL } else { BASE_LEVEL };
+    let of_values = jwt.is_some_and(|jwt| jwt.accepts_any_audience()).then_some(ANY_AUDIENCE);
 
     let recent = fields::all().iter().filter(|field| field.level() > BASE_LEVEL);
-    recent.filter(|field| !tree.at(field.path()).is_unset()).map(|field| field.level()).fold(of_values, u8::max)
+    let used = recent.filter(|field| !tree.at(field.path()).is_unset());
+    let of_fields = used.map(|field| NewField { name: field.path(), level: field.level() });
+    of_fields.chain(of_values).max_by_key(|field| field.level)
 }

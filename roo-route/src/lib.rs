@@ -72,7 +72,7 @@ pub use ejection::Ejection;
 pub use error::RouteError;
 pub use host::{HostName, HostPattern, NameError, WildcardDepth, normal_host_name};
 pub use key::{PathPrefix, RuleKey, RuleKeyError, RuleName, next_byte, push_canonical};
-pub use level::BASE_LEVEL;
+pub use level::{BASE_LEVEL, NewField};
 pub use origin::{Origin, OriginError, Scheme, parse_port};
 pub use origin_settings::{Misplaced, OriginSettings};
 pub use protocol::{Protocol, ProxyProtocol};

@@ -100,3 +100,30 @@ async fn a_node_that_is_held_back_keeps_new_rules_and_backups_out_until_it_is_re
     ensure!(write_new_field(&nodes[0]).await?.status.is_success());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_refusal_names_the_entry_and_the_field() -> Result<()> {
+    let context = Context::new();
+    let pinned = Start::new(&context, "node").secret()?.environment("ROO_FEATURE_LEVEL", OLDEST_LEVEL.to_string());
+    let node = pinned.spawn().await?;
+    node.ready().await?;
+
+    let refusal = write_new_field(&node).await?.text();
+    ensure!(refusal.contains("route new.test:http has `health.skip_standby`: this needs feature level"), "{refusal}");
+
+    let jwt = json!({ "jwks_url": "https://127.0.0.1:9/keys", "algorithms": "ES256", "audience": "*" });
+    let policy = json!({ "auth": { "jwt": jwt } }).to_string();
+    let refusal = node.api.call(Method::PUT, "/roo/v1/policies/staff", policy).await?.text();
+    ensure!(refusal.contains("policy staff has `auth.jwt.audience: *`"), "{refusal}");
+
+    let to = "http://127.0.0.1:9";
+    let set = json!({ "routes": { "a.test:http": to, "b.test:http": { "to": to, "no_inherit": true } } });
+    let file = context.path("set.json");
+    std::fs::write(&file, set.to_string())?;
+    let refusal = text(&roo(Some(&node), &["apply", &file.to_string_lossy()]).await?);
+    ensure!(refusal.contains("route b.test:http has `no_inherit`"), "{refusal}");
+
+    let refusal = text(&roo(Some(&node), &["token", "add", "shop", "--host", "shop.test"]).await?);
+    ensure!(refusal.contains("the token has `hosts`"), "{refusal}");
+    Ok(())
+}

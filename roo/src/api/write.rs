@@ -1,8 +1,11 @@
 //! The write path of the API, with the checks of [`write_check`].
 
+use std::fmt::Display;
+
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, OpResult, Revision, Txn, TxnOutcome};
+use roo_route::NewField;
 
 use super::condition::{self, Condition};
 use super::{Api, ApiError};
@@ -49,8 +52,8 @@ impl Api {
         write_check::put(&self.store, self.store_bytes, key).map_err(refused)
     }
 
-    pub(crate) fn require_level(&self, level: u8) -> Result<(), ApiError> {
-        write_check::level(&self.store, level).map_err(refused)
+    pub(crate) fn check_field(&self, owner: impl Display, field: NewField) -> Result<(), ApiError> {
+        write_check::field(&self.store, owner, field).map_err(refused)
     }
 
     pub(crate) fn check_quota(&self) -> Result<(), ApiError> {

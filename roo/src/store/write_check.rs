@@ -1,6 +1,9 @@
 //! Whether a write may proceed: the feature level and the quota, by the [row](keys::row) of its key.
 
+use std::fmt::Display;
+
 use roo_kv::Store;
+use roo_route::NewField;
 
 use super::keys::{self, Writer};
 
@@ -24,12 +27,14 @@ impl Refusal {
 /// Checks a put of a key, or below a prefix. `bytes_max` is `--store-bytes`.
 pub(crate) fn put(store: &Store, bytes_max: usize, key: &str) -> Result<(), Refusal> {
     let row = keys::row(key);
-    level(store, row.level)?;
+    store.require_feature_level(row.level).map_err(|error| Refusal::Level(error.to_string()))?;
     if row.writer == Writer::User { quota(store, bytes_max) } else { Ok(()) }
 }
 
-pub(crate) fn level(store: &Store, level: u8) -> Result<(), Refusal> {
-    store.require_feature_level(level).map_err(|error| Refusal::Level(error.to_string()))
+/// Checks that all nodes understand a field. `owner` has the field, such as `route shop.example:https`.
+pub(crate) fn field(store: &Store, owner: impl Display, field: NewField) -> Result<(), Refusal> {
+    let NewField { name, level } = field;
+    store.require_feature_level(level).map_err(|error| Refusal::Level(format!("{owner} has `{name}`: {error}")))
 }
 
 pub(crate) fn quota(store: &Store, max: usize) -> Result<(), Refusal> {

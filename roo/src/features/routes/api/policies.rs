@@ -164,7 +164,9 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     let refused = |refusal| route_write::refused(rights, "bad-policy", refusal);
     let policy = prepare::prepare_policy(writer, text.as_bytes(), Some(&stored)).map_err(refused)?;
     writer.check_policy_directory(&state.table, &policy).map_err(refused)?;
-    api.require_level(policy.feature_level())?;
+    if let Some(field) = policy.newest_field() {
+        api.check_field(format!("policy {name}"), field)?;
+    }
     check_merged_size(&state, name, &policy)?;
     let others = state.policies.iter().filter_map(|(name, stored)| Some((name, stored.parsed.as_ref().ok()?)));
     let all = others.filter(|(other, _)| *other != name).chain([(name, &policy)]);

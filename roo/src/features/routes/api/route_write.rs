@@ -65,7 +65,9 @@ pub(super) async fn validate(
     if !rights.may_add_domains(key.as_str()) {
         prepared.check_keeps_domains(&stored()).map_err(|refusal| refused(rights, "bad-route", refusal))?;
     }
-    api.require_level(prepared.route.feature_level())?;
+    if let Some(field) = prepared.route.newest_field() {
+        api.check_field(format!("route {rule}"), field)?;
+    }
     new_users.add(&state, rule, &prepared.route)?;
     check_inheritance(state.table, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))

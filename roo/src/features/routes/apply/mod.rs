@@ -18,7 +18,7 @@ mod write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_kv::{Key, LevelError, Op, ReadLevel, Revision, SealError, Store};
+use roo_kv::{Key, Op, ReadLevel, Revision, SealError, Store};
 use roo_route::policy::PolicyName;
 
 use self::current::Current;
@@ -29,8 +29,8 @@ use super::{RouteCache, Writer};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::input::quote;
 use crate::model::OK;
-use crate::store::keys;
 use crate::store::vault::Vault;
+use crate::store::{keys, write_check};
 use crate::task::{self, spawn_blocking};
 
 /// The `source` of a set's routes is this and its name.
@@ -97,13 +97,13 @@ pub(crate) enum Error {
     #[error("other writes kept changing the same entries")]
     Contended,
     #[error(transparent)]
-    Full(crate::store::write_check::Refusal),
+    Full(write_check::Refusal),
     #[error(transparent)]
     Refused(Refusal),
     #[error("the node is stopping")]
     Stopping,
     #[error(transparent)]
-    Level(#[from] LevelError),
+    Level(write_check::Refusal),
     #[error(transparent)]
     Store(#[from] roo_kv::Error),
     #[error(transparent)]
@@ -174,10 +174,10 @@ impl Applier {
             plan.warn_of_openings(&**caller).await;
         }
 
-        let Plan { steps, unchanged, losses: lost, warnings, level, .. } = plan;
+        let Plan { steps, unchanged, losses: lost, warnings, new_fields, .. } = plan;
         let losses: Vec<String> = lost.iter().map(ToString::to_string).collect();
-        if level > 1 {
-            self.store.require_feature_level(level)?;
+        for (entry, field) in new_fields {
+            write_check::field(&self.store, entry, field).map_err(Error::Level)?;
         }
 
         let mut revision = None;

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use roo_kv::{Key, Op, Revision};
 use roo_proxy::RouteTable;
 use roo_route::policy::{NamedPolicy, PolicyName};
-use roo_route::{Route, RuleKey};
+use roo_route::{NewField, Route, RuleKey};
 use serde_json::Value;
 
 use self::ownership::Action;
@@ -37,8 +37,8 @@ pub(super) struct Plan {
     pub(super) unchanged: usize,
     pub(super) losses: Vec<EntryLoss>,
     pub(super) warnings: Vec<String>,
-    /// The feature level that the steps need.
-    pub(super) level: u8,
+    /// The fields that need a feature level, each with its entry, such as `policy staff`.
+    pub(super) new_fields: Vec<(String, NewField)>,
     /// The routes and policies after the steps.
     state: State,
     table_before: RouteTable,
@@ -91,7 +91,7 @@ struct After {
 struct Draft {
     steps: Vec<Step>,
     unchanged: usize,
-    level: u8,
+    new_fields: Vec<(String, NewField)>,
     /// Any conflict fails the plan. Planning goes on, so that the caller learns of all conflicts at once.
     conflicts: Vec<EntryProblem>,
     losses: Vec<EntryLoss>,
@@ -153,8 +153,16 @@ impl Planner<'_> {
 
         self.add_losses_of_host_policies(&changed_keys, &closed_on_purpose);
         let warnings = self.warnings(&changed_keys);
-        let Draft { steps, unchanged, level, losses, .. } = self.draft;
-        Ok(Plan { steps, unchanged, losses, warnings, level, state: self.after.state, table_before: self.before.table })
+        let Draft { steps, unchanged, new_fields, losses, .. } = self.draft;
+        Ok(Plan {
+            steps,
+            unchanged,
+            losses,
+            warnings,
+            new_fields,
+            state: self.after.state,
+            table_before: self.before.table,
+        })
     }
 
     /// Refuses the written rules that take requests from differently protected rules. The table must be complete.

@@ -58,7 +58,7 @@ impl Planner<'_> {
             let mut ops = value::policy_ops(&current.vault, name, Some(policy))?;
             ops.push(put(keys::policy_set(name), self.input.set.to_owned().into()));
             self.draft.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops });
-            self.draft.level = self.draft.level.max(policy.feature_level());
+            self.draft.new_fields.extend(policy.newest_field().map(|field| (format!("policy {name}"), field)));
 
             self.after.policies.insert(name.clone(), policy.clone());
             self.after.state.table.set_policy(name, policy.clone());

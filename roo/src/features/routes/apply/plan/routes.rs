@@ -120,7 +120,7 @@ impl Planner<'_> {
         state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
 
         self.draft.steps.push(Step { change, key, seen, ops });
-        self.draft.level = self.draft.level.max(prepared.route.feature_level());
+        self.draft.new_fields.extend(route.newest_field().map(|field| (format!("route {rule}"), field)));
         self.after.changed_rules.push((rule, Some(prepared.route)));
         Ok(())
     }
