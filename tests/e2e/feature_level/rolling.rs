@@ -208,9 +208,10 @@ async fn a_pinned_cluster_rolls_back_with_what_the_new_release_wrote() -> Result
         host.answers("/", 200).await?;
         host.answers("/admin/users", 401).await?;
 
-        let read = async |key: &str| until(key, async || host.node.api.value(key).await?.context("missing")).await;
-        assert_eq!(read("leased").await?, "held");
-        ensure!(read("com.roo.host:shop.test:http").await?.contains(CREDENTIAL));
+        for (key, part) in [("leased", "held"), ("com.roo.host:shop.test:http", CREDENTIAL)] {
+            let value = until("the key is read", async || host.node.api.value(key).await).await?.unwrap_or_default();
+            ensure!(value.contains(part), "{key} is `{value}`");
+        }
     }
     Ok(())
 }

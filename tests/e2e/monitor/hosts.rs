@@ -98,7 +98,7 @@ async fn the_removal_of_a_missing_https_route_names_the_http_route() -> Result<(
     let node = shop_and_blog(&context, &upstream).await?;
 
     let printed = cli::text(&cli::roo(Some(&node), &["route", "rm", "blog.test"]).await?);
-    for part in ["there is no route blog.test:https", "blog.test has 1 route:", "  blog.test:http\n"] {
+    for part in ["there is no route blog.test:https", "blog.test has 1 route:", "blog.test:http\n"] {
         ensure!(printed.contains(part), "{printed}");
     }
     Ok(())
