@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_route::Route;
+use roo_route::files::path::ListingFilter;
 use roo_route::files::{FileSource, Location};
 use rustix::fs::{OFlags, ResolveFlags};
 
@@ -60,6 +61,12 @@ impl Control {
     /// links, and may block. Only the first call counts.
     pub fn hide_files(&self, is_private: fn(&Path, &File) -> bool) {
         self.0.is_private_file.get_or_init(|| is_private);
+    }
+
+    /// A directory listing opens no file, so it obeys `filter` instead of [`Control::hide_files`]. Only the first call
+    /// counts.
+    pub fn filter_listings(&self, filter: ListingFilter) {
+        self.0.listing_filter.get_or_init(|| filter);
     }
 
     /// Whether the site is published, or the directory is below a root. It does not touch the disk.

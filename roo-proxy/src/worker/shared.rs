@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use roo_route::Scheme;
-use roo_route::files::path::FileTest;
+use roo_route::files::path::{FileTest, ListingFilter};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -61,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) awaited_services: super::awaited_services::AwaitedServices,
     pub(crate) sites: ArcSwap<Sites>,
     pub(crate) is_private_file: OnceLock<FileTest>,
+    pub(crate) listing_filter: OnceLock<ListingFilter>,
     pub(crate) scaled: ScaledServices,
     pub(crate) dispatch: Dispatch,
     pub(crate) tls: Common,
@@ -171,6 +172,7 @@ impl Shared {
             awaited_services: Default::default(),
             sites: ArcSwap::default(),
             is_private_file: OnceLock::new(),
+            listing_filter: OnceLock::new(),
             scaled: ScaledServices::default(),
             tls: Common {
                 certificates: Arc::default(),

@@ -12,6 +12,15 @@ use crate::parsed::Parsed;
 /// Tests an open file, and its path without links.
 pub type FileTest = fn(&std::path::Path, &std::fs::File) -> bool;
 
+/// What a directory listing leaves out, judged without opening a file.
+#[derive(Clone, Copy, Debug)]
+pub struct ListingFilter {
+    /// Whether all entries of a directory are left out. It gets the path without links, and may block.
+    pub hides_entries_of: fn(&std::path::Path) -> bool,
+    /// Whether a file is left out because of its name, with which the path ends. It runs for each file.
+    pub hides_name: fn(&std::path::Path) -> bool,
+}
+
 const PATH_BYTES_MAX: usize = 1024;
 
 /// Stands for the request's path in `files.try`.

@@ -35,12 +35,34 @@ async fn data_directories_and_backups_are_neither_published_nor_served() -> Resu
     std::os::unix::fs::symlink("node/node", context.path("link"))?;
     roo(&node, &format!("route add docs.test:http file:{root}"), 0, &[]).await?;
     expect(&node, "/node/www/", 200, "page").await?;
-    let mut paths = ["/node/node", "/link", "/saved/monday"].map(str::to_owned).to_vec();
+    for name in ["saved/monday.secret", "a.backup.secret", "a.unfinished", "own.secret"] {
+        std::fs::write(context.path(name), "text")?;
+    }
+    std::fs::copy(context.path("saved/monday"), context.path("a.backup"))?;
+    expect(&node, "/own.secret", 200, "text").await?;
+    let mut paths = ["/node/node", "/link", "/saved/monday", "/saved/monday.secret", "/a.backup", "/a.backup.secret"]
+        .map(str::to_owned)
+        .to_vec();
     for segment in std::fs::read_dir(context.path("node/wal"))? {
         paths.push(format!("/node/wal/{}", segment?.file_name().display()));
     }
     for path in paths {
         ensure!(get(&node, &path).await?.status == 404, "{path} is served");
+    }
+
+    let route = serde_json::json!({"to": format!("file:{root}"), "files": {"list": true}});
+    node.route("docs.test:http", &route.to_string()).await?;
+    let listing = until("the directory is listed", async || {
+        let page = get(&node, "/").await?;
+        ensure!(page.status == 200);
+        Ok(page.text())
+    })
+    .await?;
+    ensure!(listing.contains("saved/"), "{listing}");
+    ensure!(![">a.backup", ">a.unfinished", ">link<"].iter().any(|name| listing.contains(name)), "{listing}");
+    for path in ["/node/", "/node/wal/"] {
+        let listing = get(&node, path).await?.text();
+        ensure!(listing.matches("href=").count() == 1, "{path} lists more than its parent: {listing}");
     }
     Ok(())
 }

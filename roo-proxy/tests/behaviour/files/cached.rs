@@ -92,33 +92,3 @@ async fn a_slow_lookup_does_not_block_its_worker() {
     assert!(IS_BLOCKED.swap(false, SeqCst));
     assert_eq!(slow.await.unwrap().unwrap().status(), 200);
 }
-
-#[tokio::test]
-async fn a_listing_opens_no_unchanged_file_and_hides_one_that_becomes_private() {
-    static OPENED: AtomicUsize = AtomicUsize::new(0);
-    let server = Server::start(&[]);
-    (0..50).for_each(|number| server.write(&format!("all/{number}.txt"), b"public"));
-    server.write("outside", b"public");
-    symlink("../outside", server.path("all/link.txt")).unwrap();
-    server.bench.control.hide_files(|path, _| {
-        OPENED.fetch_add(usize::from(path.is_file()), SeqCst);
-        fs::read(path).is_ok_and(|content| content == b"secret")
-    });
-    server.rules(&format!("file:{}", server.path("all").display()), &[("", json!({"files": {"list": true}}))]);
-    let listed = async || outcome(&server.get("/", &[]).await).1.matches("href=").count();
-
-    let began = Instant::now();
-    loop {
-        OPENED.store(0, SeqCst);
-        assert_eq!(listed().await, 50);
-        if OPENED.load(SeqCst) == 0 {
-            break;
-        }
-        assert!(began.elapsed() < SOON * 3, "each listing opens files");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-
-    fs::write(server.path("all/7.txt"), b"secret").unwrap();
-    assert_eq!(listed().await, 49);
-    assert_eq!(OPENED.load(SeqCst), 1);
-}

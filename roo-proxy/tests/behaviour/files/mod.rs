@@ -3,6 +3,7 @@
 mod accel_redirect;
 mod cached;
 mod documents;
+mod listing;
 mod paths;
 mod policies;
 mod serving;

@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::symlink;
 
+use roo_route::files::path::ListingFilter;
+
 use super::*;
 use crate::upstream::Upstream;
 
@@ -255,7 +257,8 @@ async fn a_listing_has_names_as_text_and_nothing_hidden_or_protected() {
     server.write("../outside", b"");
     server.write("private", b"");
     symlink("../outside", server.path("link")).unwrap();
-    server.bench.control.hide_files(|path, _| path.ends_with("private"));
+    let filter = ListingFilter { hides_entries_of: |_| false, hides_name: |file| file.ends_with("private") };
+    server.bench.control.filter_listings(filter);
     let links = |page: &Response| -> Vec<String> {
         outcome(page).1.split("href=\"").skip(1).map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
     };

@@ -77,6 +77,7 @@ impl SiteStore {
     /// Keeps the proxy's sites as the store has them, and removes abandoned uploads while this node leads.
     pub(crate) fn start(context: &Context<'_>) -> SiteStore {
         context.control.hide_files(private::is_private);
+        context.control.filter_listings(private::LISTING_FILTER);
         let (store, (sender, summary)) = (context.store.clone(), watch::channel(None));
         essential::spawn(follow::run(
             context.loading.watch("sites", keys::SITE_PREFIX),

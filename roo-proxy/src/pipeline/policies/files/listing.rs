@@ -1,5 +1,7 @@
 //! `files.list`: a directory as a page.
 
+use std::borrow::Cow;
+use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,20 +33,25 @@ impl Search<'_> {
         let Some(mut entries) = source.list(self.shared, directory).await? else { return Ok(None) };
         entries.sort_unstable_by(|(a, _), (b, _)| (!a.ends_with('/'), a).cmp(&(!b.ends_with('/'), b)));
 
-        let title = escaped(&percent_decode_str(without_query(&self.request.path)).decode_utf8_lossy());
+        let requested = percent_decode_str(without_query(&self.request.path)).decode_utf8_lossy();
+        let title = escaped(&requested);
         let mut page = format!(
             "<!doctype html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
              <meta name=\"color-scheme\" content=\"light dark\">\n<title>Index of {title}</title>\n<h1>Index of {title}</h1>\n\
              <table>\n<tr><th align=\"left\">Name<th align=\"right\">Bytes\n"
         );
         if !directory.is_empty() {
-            page += &row("../", 0);
+            push_row(&mut page, "../", 0);
         }
 
+        let has_guards = self.has_guards();
+        let mut path = directory.to_owned();
         for (place, (name, size)) in entries.iter().take(ENTRIES_MAX).enumerate() {
-            let path = [directory, name].concat();
-            if !self.files.hides_source(&path) && self.check(|aliases| aliases.of_file(Role::Tried, &path)).is_none() {
-                page += &row(name, *size);
+            path.truncate(directory.len());
+            path.push_str(name);
+            let is_guarded = has_guards && self.check(|aliases| aliases.of_file(Role::Tried, &path)).is_some();
+            if !is_guarded && !self.files.hides_source(&path) {
+                push_row(&mut page, name, *size);
             }
             if (place + 1).is_multiple_of(TURN_ENTRIES) {
                 tokio::task::yield_now().await;
@@ -63,12 +70,22 @@ impl Search<'_> {
     }
 }
 
-fn row(name: &str, size: u64) -> String {
-    let size = if name.ends_with('/') { String::new() } else { size.to_string() };
-    let (link, name) = (utf8_percent_encode(name, ESCAPED_IN_LINKS), escaped(name));
-    format!("<tr><td><a href=\"{link}\">{name}</a><td align=\"right\">{size}\n")
+fn push_row(page: &mut String, name: &str, size: u64) {
+    page.push_str("<tr><td><a href=\"");
+    page.extend(utf8_percent_encode(name, ESCAPED_IN_LINKS));
+    page.push_str("\">");
+    page.push_str(&escaped(name));
+    page.push_str("</a><td align=\"right\">");
+    if !name.ends_with('/') {
+        // Writing to a string cannot fail.
+        let _ = write!(page, "{size}");
+    }
+    page.push('\n');
 }
 
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+fn escaped(text: &str) -> Cow<'_, str> {
+    if !text.contains(['&', '<', '>']) {
+        return text.into();
+    }
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").into()
 }

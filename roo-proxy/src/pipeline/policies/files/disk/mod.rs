@@ -8,7 +8,6 @@
 
 mod cache;
 mod htaccess;
-mod listed;
 mod lookup;
 mod read;
 
@@ -316,9 +315,10 @@ impl Disk {
     ) -> Result<T, DiskError> {
         let roots = shared.config.file_roots.clone();
         let is_private = shared.is_private_file.get().copied();
+        let listing_filter = shared.listing_filter.get().copied();
         let (directory, path) = (self.directory.clone(), path.into());
         let downloads = self.downloads(shared).await;
-        let run = blocking(move || task(&Lookup::new(roots, directory, is_private, downloads)?, &path));
+        let run = blocking(move || task(&Lookup::new(roots, directory, is_private, listing_filter, downloads)?, &path));
         tokio::time::timeout(LOOKUP_TIMEOUT, run).await.map_err(|_| DiskError::Timeout)??
     }
 }

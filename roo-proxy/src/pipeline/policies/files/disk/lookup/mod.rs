@@ -1,5 +1,7 @@
 //! The lookups that may block.
 
+mod entries;
+
 use std::fs::{File, Metadata};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
@@ -8,14 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use roo_route::fastcgi::SCRIPT_SUFFIX;
-use roo_route::files::is_served;
-use roo_route::files::path::FileTest;
-use rustix::fs::{AtFlags, Dir, FileType, OFlags, ResolveFlags, Stat};
+use roo_route::files::path::{FileTest, ListingFilter};
+use rustix::fs::{OFlags, ResolveFlags};
 use rustix::io::Errno;
 
 use super::super::body::SMALL_BYTES_MAX;
-use super::super::listing::ENTRIES_MAX;
-use super::listed::Fingerprint;
 use super::read::read_at;
 use super::{Body, Directory, Kind, OpenFile, Representation, Status};
 use crate::files::directory::{DiskError, FOR_READING, open_directory, real_path};
@@ -45,19 +44,8 @@ pub(super) struct Lookup {
     directory: Arc<Directory>,
     roots: Arc<[PathBuf]>,
     is_private: Option<FileTest>,
+    listing_filter: Option<ListingFilter>,
     downloads: Option<Arc<DownloadPaths>>,
-}
-
-/// A directory whose entries are being listed.
-struct Listing<'a> {
-    path: &'a Path,
-    real_path: PathBuf,
-    opened: File,
-    status: Stat,
-    /// Whether a change of the directory is sure to change its status.
-    is_stable: bool,
-    /// When the listing began.
-    now: SystemTime,
 }
 
 impl Lookup {
@@ -65,11 +53,12 @@ impl Lookup {
         roots: Arc<[PathBuf]>,
         directory: Arc<Directory>,
         is_private: Option<FileTest>,
+        listing_filter: Option<ListingFilter>,
         downloads: Option<Arc<DownloadPaths>>,
     ) -> Result<Lookup, DiskError> {
         let opened = open_directory(&roots, Path::new(&directory.path), ResolveFlags::empty())?;
         directory.check_for_link(ResolveFlags::NO_SYMLINKS);
-        Ok(Lookup { opened, directory, roots, is_private, downloads })
+        Ok(Lookup { opened, directory, roots, is_private, listing_filter, downloads })
     }
 
     pub(super) fn real_path(&self, path: &Path) -> Result<PathBuf, DiskError> {
@@ -77,7 +66,9 @@ impl Lookup {
     }
 
     pub(super) fn kind(&self, path: &Path) -> Result<Kind, DiskError> {
-        Ok(self.open(path, OFlags::PATH)?.map_or(Kind::Missing, |(_, metadata)| Status::of(&metadata).kind))
+        let is_script = path.to_str().is_some_and(|path| path.ends_with(SCRIPT_SUFFIX));
+        let opened = self.open(path, is_script, OFlags::PATH)?;
+        Ok(opened.map_or(Kind::Missing, |(_, metadata)| Status::of(&metadata).kind))
     }
 
     pub(super) fn exists(&self, path: &Path) -> Result<bool, DiskError> {
@@ -110,58 +101,6 @@ impl Lookup {
         Ok(Some((file, is_stable.then(|| Status::of(&metadata)))))
     }
 
-    /// The names and sizes of the entries that may be served, and at most one more than [`ENTRIES_MAX`]. The name of a
-    /// directory ends with a slash.
-    pub(super) fn list(&self, path: &Path) -> Result<Vec<(String, u64)>, DiskError> {
-        let mut entries = Vec::new();
-        let now = SystemTime::now();
-        let Some((opened, _)) = self.open_public(path)? else { return Ok(entries) };
-        let status = rustix::fs::fstat(&opened)?;
-        let is_stable = is_on_local_file_system(&opened) && if_old(status.st_ctime, now).is_some();
-        let listing = Listing { path, real_path: self.real_path_of(&opened, path)?, opened, status, is_stable, now };
-
-        for entry in Dir::new(outside_reserve(OwnedFd::from(listing.opened.try_clone()?))?)? {
-            let entry = entry?;
-            let Some(name) = entry.file_name().to_str().ok().filter(|name| is_served(name)) else { continue };
-            match self.public_status(&listing, name)? {
-                Some(it) if FileType::from_raw_mode(it.st_mode) == FileType::Directory => {
-                    entries.push((format!("{name}/"), 0))
-                }
-                Some(it) => entries.push((name.to_owned(), it.st_size.unsigned_abs())),
-                None => {}
-            }
-            if entries.len() > ENTRIES_MAX {
-                break;
-            }
-        }
-        Ok(entries)
-    }
-
-    /// The status of an entry, or of a link's target, if it may be served.
-    fn public_status(&self, listing: &Listing<'_>, name: &str) -> Result<Option<Stat>, DiskError> {
-        let path = listing.path.join(name);
-        let real_path = listing.real_path.join(name);
-        let fingerprint = |status: &Stat| Fingerprint::of(&real_path, &listing.status, status);
-        let own = rustix::fs::statat(&listing.opened, name, AtFlags::SYMLINK_NOFOLLOW).ok();
-        if own.as_ref().is_some_and(|own| fingerprint(own).is_public()) {
-            // The directories of `accel_redirect` depend on the routes, not on the file.
-            return Ok(own.filter(|_| !self.is_download(&path, &real_path)));
-        }
-
-        let status = match self.open_public(&path) {
-            Ok(Some((file, _))) => rustix::fs::fstat(&file)?,
-            Ok(None) | Err(DiskError::NotReadable | DiskError::InDownloads) => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        // A link is another inode than its target, so each listing follows it again.
-        let is_same = own.is_some_and(|own| fingerprint(&own) == fingerprint(&status));
-        let is_stable = status.st_dev == listing.status.st_dev && if_old(status.st_ctime, listing.now).is_some();
-        if is_same && is_stable && listing.is_stable {
-            fingerprint(&status).set_public();
-        }
-        Ok(Some(status))
-    }
-
     fn is_download(&self, path: &Path, real_path: &Path) -> bool {
         self.downloads.as_ref().is_some_and(|downloads| {
             self.directory.hides(downloads, &Path::new(&self.directory.path).join(path))
@@ -170,7 +109,7 @@ impl Lookup {
     }
 
     fn open_public(&self, path: &Path) -> Result<Option<(File, Metadata)>, DiskError> {
-        let opened = self.open(path, FOR_READING)?;
+        let opened = self.open(path, false, FOR_READING)?;
         let (Some((file, _)), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
         Ok(if is_private(&self.real_path_of(file, path)?, file) { None } else { opened })
     }
@@ -181,8 +120,7 @@ impl Lookup {
     }
 
     /// `None` unless it is a regular file or a directory.
-    fn open(&self, path: &Path, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
-        let is_script = flags == OFlags::PATH && path.to_str().is_some_and(|path| path.ends_with(SCRIPT_SUFFIX));
+    fn open(&self, path: &Path, is_script: bool, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
         let file = match self.directory.open(&self.roots, &self.opened, (path, is_script), flags, ResolveFlags::empty())
         {
             Ok(file) => File::from(outside_reserve(file)?),
