@@ -21,6 +21,10 @@ const HOST: &str = "app.test";
 /// Lets the readers of the route table finish one write before the next comes.
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
 
+/// The node is idle if it spends no more than one tick of the CPU clock in [`IDLE_PERIOD`].
+const IDLE_SPENT_MAX: Duration = Duration::from_millis(10);
+const IDLE_PERIOD: Duration = Duration::from_millis(200);
+
 /// The name of each row, and its CPU time.
 type Costs = Vec<(&'static str, Duration)>;
 
@@ -28,16 +32,29 @@ type Costs = Vec<(&'static str, Duration)>;
 enum Item {
     SiteFile,
     Route,
-    ImportedLocation,
+    NotifiedRoute,
+    Imported(Locations),
     StrippedPrefix,
     ListedFile,
 }
 
+/// The locations of an nginx site.
+#[derive(Clone, Copy)]
+enum Locations {
+    Prefixes,
+    /// Also one that denies dot files.
+    PrefixesAndDenial,
+    Regexes,
+}
+
 /// Each with its two sizes, and their unit.
-const ITEMS: [(Item, [usize; 2], &str); 5] = [
+const ITEMS: [(Item, [usize; 2], &str); 8] = [
     (Item::SiteFile, [100, 1000], "files"),
     (Item::Route, [100, 10_000], "routes"),
-    (Item::ImportedLocation, [20, 450], "locations"),
+    (Item::NotifiedRoute, [100, 10_000], "routes"),
+    (Item::Imported(Locations::Prefixes), [20, 450], "locations"),
+    (Item::Imported(Locations::PrefixesAndDenial), [20, 200], "locations"),
+    (Item::Imported(Locations::Regexes), [20, 900], "locations"),
     (Item::StrippedPrefix, [20, 1000], "rules"),
     (Item::ListedFile, [100, 10_000], "files"),
 ];
@@ -67,16 +84,23 @@ pub async fn run(options: &Options) -> Result<String> {
 
 async fn measure(options: &Options, item: Item, count: usize) -> Result<Costs> {
     let context = Context::new();
-    let node = Start::new(&context, "node").secret()?.args(["--file-roots", text(context.dir())?]).spawn().await?;
-    node.ready().await?;
     let upstream = Upstream::saying("ok").await?;
+    // Each round of the first publish adds a site, which would soon reach the default limit.
+    let args = ["--file-roots", text(context.dir())?, "--site-bytes", "128MB"];
+    let mut start = Start::new(&context, "node").secret()?.args(args);
+    if matches!(item, Item::NotifiedRoute) {
+        start = start.args(["--notify", upstream.url().as_str()]);
+    }
+    let node = start.spawn().await?;
+    node.ready().await?;
     let duration = Duration::from_millis(if options.quick { 200 } else { 3000 });
     let setup = Setup { context: &context, node, upstream: upstream.url(), duration };
 
     match item {
         Item::SiteFile => setup.site(count).await,
         Item::Route => setup.routes(count).await,
-        Item::ImportedLocation => setup.imported_locations(count).await,
+        Item::NotifiedRoute => setup.idle(count).await,
+        Item::Imported(kind) => setup.imported_locations(kind, count).await,
         Item::StrippedPrefix => setup.stripped_prefixes(count).await,
         Item::ListedFile => setup.listing(count).await,
     }
@@ -111,8 +135,7 @@ impl Setup<'_> {
     }
 
     async fn routes(&self, count: usize) -> Result<Costs> {
-        let route = |number| (format!("http://site{number}.test"), json!({"to": self.upstream}));
-        self.apply((0..count).map(route).collect()).await?;
+        self.apply_hosts(count).await?;
 
         let mut costs = Costs::new();
         for (row, path) in [
@@ -132,21 +155,39 @@ impl Setup<'_> {
         Ok(costs)
     }
 
-    async fn imported_locations(&self, count: usize) -> Result<Costs> {
+    async fn idle(&self, count: usize) -> Result<Costs> {
+        self.apply_hosts(count).await?;
+
+        // The period must span several of the node's periodic checks.
+        let period = self.duration * 10;
+        let wait = async |_: usize| {
+            tokio::time::sleep(period).await;
+            Ok(())
+        };
+        Ok(vec![("an idle second with `--notify`", self.cost(wait).await?.div_f64(period.as_secs_f64()))])
+    }
+
+    async fn imported_locations(&self, kind: Locations, count: usize) -> Result<Costs> {
+        let (row, denial) = match kind {
+            Locations::Prefixes => ("a connection with one request to imported prefixes", ""),
+            Locations::PrefixesAndDenial => ("the same with a denial of dot files", r"location ~ /\. { deny all; }"),
+            Locations::Regexes => ("the same with regular expressions", ""),
+        };
         let location = |number: usize| {
-            format!(
-                "location /section{number}/ {{ proxy_set_header X-Rule {number}; proxy_pass {}; }}\n",
-                self.upstream
-            )
+            let pattern = match kind {
+                Locations::Prefixes | Locations::PrefixesAndDenial => format!("/section{number}/"),
+                Locations::Regexes => format!(r"~ ^/section{number}/.*\.html$"),
+            };
+            format!("location {pattern} {{ proxy_set_header X-Rule {number}; proxy_pass {}; }}\n", self.upstream)
         };
         let locations: String = (0..count).map(location).collect();
         let file = self.context.path("nginx.conf");
-        std::fs::write(&file, format!("http {{ server {{ listen 80; server_name {HOST}; {locations} }} }}"))?;
+        std::fs::write(&file, format!("http {{ server {{ listen 80; server_name {HOST}; {denial} {locations} }} }}"))?;
         self.roo(&["apply", "--from", "nginx", text(&file)?, "--yes"]).await?;
 
-        until("the site is served", async || self.visit("/section0/").await).await?;
+        until("the site is served", async || self.visit("/section0/page.html").await).await?;
         let visit = async |round: usize| self.visit(&format!("/section{}/page.html", round % count)).await;
-        Ok(vec![("a request to an imported site, on a new connection", self.cost(visit).await?)])
+        Ok(vec![(row, self.cost(visit).await?)])
     }
 
     /// Every second rule admits only some clients.
@@ -171,14 +212,14 @@ impl Setup<'_> {
         let route = json!({"to": format!("file:{}", directory.display()), "files": {"list": true}});
         self.node.route(&format!("{HOST}:http"), &route.to_string()).await?;
 
-        // Each listing opens the files that are younger than 2 s.
-        tokio::time::sleep(Duration::from_secs(3)).await;
         until("the directory is listed", async || self.visit("/").await).await?;
         Ok(vec![("list a directory", self.cost(async |_| self.visit("/").await).await?)])
     }
 
     /// The mean CPU time that child processes spend on `action`, which gets the number of its round.
     async fn cost(&self, action: impl AsyncFn(usize) -> Result<()>) -> Result<Duration> {
+        until_idle().await?;
+
         let before = spent_by_children()?;
         let began = Instant::now();
         let mut rounds = 0;
@@ -199,6 +240,11 @@ impl Setup<'_> {
         self.cost(write).await
     }
 
+    async fn apply_hosts(&self, count: usize) -> Result<()> {
+        let route = |number| (format!("http://site{number}.test"), json!({"to": self.upstream}));
+        self.apply((0..count).map(route).collect()).await
+    }
+
     async fn apply(&self, routes: Map<String, Value>) -> Result<()> {
         let file = self.context.path("routes.json");
         std::fs::write(&file, json!({"routes": routes}).to_string())?;
@@ -216,6 +262,18 @@ impl Setup<'_> {
         ensure!(response.status == 200, "{path}: {}", response.text());
         Ok(())
     }
+}
+
+/// The node goes on working after it has answered a large write. That work must not count for the next row.
+async fn until_idle() -> Result<()> {
+    until("the node is idle", async || {
+        let before = spent_by_children()?;
+        tokio::time::sleep(IDLE_PERIOD).await;
+        let spent = spent_by_children()?.saturating_sub(before);
+        ensure!(spent <= IDLE_SPENT_MAX, "it spent {spent:?} in {IDLE_PERIOD:?}");
+        Ok(())
+    })
+    .await
 }
 
 fn spent_by_children() -> Result<Duration> {
