@@ -63,7 +63,8 @@ impl<V: Vault> Retirer<V> {
         if later(since, grace) > now {
             return Ok(Outcome::Unused { look_at: later(since, grace) });
         }
-        if self.store.clock.has_skipped(later(since, grace)) {
+        // A clock that was ahead may also have been corrected while the mark was read.
+        if self.store.clock.has_skipped(later(since, grace)) || self.store.now() < later(since, grace) {
             return Ok(Outcome::Unused { look_at: later(now, LOOK_AGAIN) });
         }
         // What somebody has brought in meanwhile is theirs to remove.

@@ -102,11 +102,15 @@ pub(crate) fn set_back() -> watch::Receiver<()> {
     SET_BACK.subscribe()
 }
 
-/// Keeps the time current. Never returns.
-pub(crate) async fn follow(store: Store) {
-    let mut jumped_at = Instant::now();
+/// Notes the start at once, before any task can delete a record. The future keeps the time current, and never ends.
+pub(crate) fn follow(store: Store) -> impl Future<Output = ()> {
     STEADY_SINCE.store(now().as_second(), Relaxed);
     POLLED_BASE.store(base_of(now()), Relaxed);
+    keep_current(store)
+}
+
+async fn keep_current(store: Store) {
+    let mut jumped_at = Instant::now();
     loop {
         poll(&store).await;
         let base = base_of(now());

@@ -89,7 +89,13 @@ async fn a_jump_deletes_no_backup_token_or_unused_certificate() -> Result<()> {
     let first = has_backups(1).await?;
     ok(&machine.node, &["token", "add", "deploy", "--read", "a", "--ttl", "40d"]).await?;
     issuer_has_run(&machine, "old.test").await?;
-    let serial = machine.get("certs/old.test").await?["serial"].take();
+    // The proxy gets a certificate before the API shows it.
+    let serial = until("the API shows the certificate", async || {
+        let serial = machine.get("certs/old.test").await?["serial"].take();
+        ensure!(serial.is_string());
+        Ok(serial)
+    })
+    .await?;
     machine.node.api.call(Method::DELETE, "/roo/v1/kv/com.roo.host:old.test:https", "").await?;
     until("the name is marked as unused", async || {
         ensure!(ok(&machine.node, &["kv", "ls", "com.roo.acme.unused:"]).await?.contains("old.test"));
@@ -110,7 +116,8 @@ async fn a_jump_deletes_no_backup_token_or_unused_certificate() -> Result<()> {
         .await?;
 
     ensure!(has_backups(3).await?.is_superset(&first));
-    ensure!(machine.get("certs/old.test").await?["serial"] == serial);
+    let certificate = machine.get("certs/old.test").await?;
+    ensure!(certificate["serial"] == serial, "{certificate} had the serial {serial}");
     ensure!(machine.get("tokens").await?[0]["state"] == "valid");
     Ok(())
 }
