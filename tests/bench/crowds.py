@@ -30,12 +30,10 @@ ARRIVALS_PER_SECOND = 100
 # After the last visitor has arrived, downloads are watched for this long, and each must move in the second half.
 WATCH_SECONDS = 20
 PAGE_TIMEOUT = 120
-# Small socket queues, and a limit for the heap of a Go program. Roo gets no settings.
-PEER_TUNING = [
-    "--sysctl=net.ipv4.tcp_notsent_lowat=16384",
-    "--sysctl=net.ipv4.tcp_rmem=4096 8192 8192",
-    "--env=GOMEMLIMIT=90MiB",
-]
+# Small socket queues, for all proxies.
+SYSCTLS = ["--sysctl=net.ipv4.tcp_notsent_lowat=16384", "--sysctl=net.ipv4.tcp_rmem=4096 8192 8192"]
+# A limit for the heap of a Go program. Roo gets no settings.
+PEER_TUNING = ["--env=GOMEMLIMIT=90MiB"]
 
 
 @dataclass(frozen=True)
@@ -150,7 +148,7 @@ async def measure(image: str, name: str, row: Row, gateway: str) -> str:
     for visitors in row.crowds:
         with (
             tempfile.TemporaryDirectory() as directory,
-            containers.container(*limits, *PROXIES[name](image, upstream, Path(directory))) as address,
+            containers.container(*limits, *SYSCTLS, *PROXIES[name](image, upstream, Path(directory))) as address,
         ):
             crowd = Crowd(row, address)
             await crowd.until_served()

@@ -22,6 +22,7 @@ mod pipe;
 mod pipe_test;
 mod queue_watch;
 pub(crate) mod quota;
+mod receive_growth;
 pub(crate) mod relay;
 pub(crate) mod send_queue;
 pub(crate) mod send_rate;

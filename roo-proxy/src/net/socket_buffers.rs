@@ -4,6 +4,8 @@
 //! distant sender. So a buffer is fixed only while memory is short, at a size that follows the rate of the transfer. The buffer
 //! becomes automatic again when the transfer ends, or when memory is roomy and the transfer waits for its sender.
 //!
+//! While memory is roomy, only the [growth](super::receive_growth) of a response's buffer is limited.
+//!
 //! While the budget is full, an upstream's buffer is fixed before its response arrives, and stays fixed in the pool.
 //!
 //! No buffer is fixed before `connect`: the handshake would then choose a window scale that allows only 64 KiB for good.
@@ -16,6 +18,7 @@ use tokio::time::Instant;
 
 use super::autotuning;
 use super::budget::Memory;
+use super::receive_growth::{Growth, Wait};
 use super::stream::UNSENT_BYTES_MAX;
 
 /// The smallest receive buffer. All sizes here include the kernel's overhead, and are twice the value of `SO_RCVBUF`.
@@ -37,7 +40,8 @@ const SEGMENTS_MIN: usize = 4;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The kernel grows an automatic buffer only while it is read, so its size is asked for again after this many bytes.
+/// The kernel grows an automatic buffer only while it is read, so its size is asked for again after this many bytes, or
+/// after a quarter of the buffer. To grow the buffer, a transfer must read about that much within a round trip.
 const MEASURE_INTERVAL_BYTES: u64 = 16 * 1024;
 
 /// What a blocked socket holds beyond `TCP_NOTSENT_LOWAT`: the rest of its last segment, and what is not acknowledged.
@@ -52,6 +56,7 @@ pub(crate) struct ReceiveBuffer {
     automatic_bytes: usize,
     /// Whether the kernel has refused to make the buffer automatic again.
     is_locked: bool,
+    growth: Growth,
     interval: Option<Interval>,
     held_bytes: usize,
     measure_at: u64,
@@ -68,7 +73,7 @@ struct Interval {
 impl ReceiveBuffer {
     #[inline]
     pub(crate) fn is_automatic(&self) -> bool {
-        self.fixed_bytes.is_none() && !self.is_locked
+        self.fixed_bytes.is_none() && !self.is_locked && matches!(self.growth, Growth::Unchecked)
     }
 
     fn is_fixed(&self) -> bool {
@@ -90,6 +95,15 @@ impl ReceiveBuffer {
         }
     }
 
+    /// A large response waits for its client, after `read` bytes in all. From now on, its buffer grows by the client's rate.
+    pub(crate) fn limit_growth(&mut self, socket: &TcpStream, read: u64) {
+        if self.is_automatic() && Memory::current() == Memory::Roomy {
+            self.held_bytes = size_of_buffer(socket);
+            self.growth = Growth::lock(socket, self.held_bytes, read);
+            self.measure_at = read + self.measure_interval_bytes();
+        }
+    }
+
     /// The transfer waits for its receiver, after `read` bytes in all. Returns what the buffer holds once it is full.
     pub(crate) fn blocked(&mut self, socket: &TcpStream, read: u64) -> usize {
         if Memory::current() == Memory::Short {
@@ -98,13 +112,15 @@ impl ReceiveBuffer {
                 Some((rate, _)) => self.shrink(socket, (rate / 4).min(SHORT_RECEIVE_BYTES_MAX)),
                 None => {}
             }
+        } else {
+            self.follow_client(socket, read, Wait::Client);
         }
 
         if read >= self.measure_at {
-            self.measure_at = read + MEASURE_INTERVAL_BYTES;
             // A buffer that has shrunk keeps what it held.
             let queued = if self.is_fixed() { rustix::io::ioctl_fionread(socket).unwrap_or_default() } else { 0 };
             self.held_bytes = size_of_buffer(socket).max(queued as usize);
+            self.measure_at = read + self.measure_interval_bytes();
         }
         self.held_bytes
     }
@@ -114,6 +130,9 @@ impl ReceiveBuffer {
     pub(crate) fn drained(&mut self, socket: &TcpStream, read: u64) {
         let Some(fixed_bytes) = self.fixed_bytes else {
             self.interval = None;
+            if self.growth.is_locked() && Memory::current() == Memory::Roomy {
+                self.follow_client(socket, read, Wait::Upstream);
+            }
             return;
         };
 
@@ -129,12 +148,29 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Makes a fixed buffer automatic again. Call it at the end of a transfer whose socket may carry another transfer.
+    /// Makes the buffer automatic again. Call it at the end of a transfer whose socket may carry another transfer.
     #[cold]
     pub(crate) fn release(&mut self, socket: &TcpStream) {
+        self.growth.end(socket);
+        self.measure_at = 0;
         if self.is_fixed() {
             let is_locked = autotuning::resume(socket, self.automatic_bytes).is_err();
             *self = ReceiveBuffer { is_locked, ..ReceiveBuffer::default() };
+        }
+    }
+
+    fn follow_client(&mut self, socket: &TcpStream, read: u64, wait: Wait) {
+        if self.growth.follow(socket, read, wait) {
+            self.measure_at = 0;
+        }
+    }
+
+    fn measure_interval_bytes(&self) -> u64 {
+        match self.growth {
+            // Only `follow_client` and `resize` change a locked buffer.
+            Growth::Locked(_) => u64::from(u32::MAX),
+            _ if self.is_fixed() => MEASURE_INTERVAL_BYTES,
+            _ => MEASURE_INTERVAL_BYTES.max(self.held_bytes as u64 / 4),
         }
     }
 
@@ -171,6 +207,7 @@ impl ReceiveBuffer {
     fn resize(&mut self, socket: &TcpStream, bytes: usize) {
         if self.fixed_bytes != Some(bytes) && SockRef::from(socket).set_recv_buffer_size(bytes / 2).is_ok() {
             self.fixed_bytes = Some(bytes);
+            self.growth = Growth::Unchecked;
             self.measure_at = 0;
         }
     }
@@ -246,6 +283,36 @@ mod tests {
             buffer.blocked(&socket, second * 10_000);
             advance(INTERVAL).await;
         }
+        assert!(buffer.is_automatic());
+    }
+
+    #[tokio::test]
+    async fn the_buffer_of_a_response_grows_with_what_its_client_takes() {
+        let (socket, _listener) = socket().await;
+        tokio::time::pause();
+        let start = size_of_buffer(&socket);
+        let mut buffer = ReceiveBuffer::default();
+        buffer.limit_growth(&socket, 0);
+        if !buffer.growth.is_locked() {
+            // Before Linux 5.15, the kernel sizes the buffer.
+            return;
+        }
+
+        let mut read = 0;
+        for _ in 0..60 {
+            advance(INTERVAL).await;
+            read += 20_000;
+            assert_eq!(buffer.blocked(&socket, read), start);
+        }
+
+        read += start as u64;
+        buffer.drained(&socket, read);
+        assert!(size_of_buffer(&socket) >= 2 * start && buffer.growth.is_locked());
+
+        buffer.drained(&socket, read + (1 << 20));
+        assert!(size_of_buffer(&socket) >= 1 << 20 && !buffer.growth.is_locked());
+
+        buffer.release(&socket);
         assert!(buffer.is_automatic());
     }
 

@@ -242,6 +242,14 @@ impl Connection {
         }
     }
 
+    /// A large response waits for its client. See [`ReceiveBuffer::limit_growth`].
+    pub(crate) fn limit_buffer_growth(&mut self) {
+        if let Some(socket) = self.stream.socket() {
+            let (read, _) = self.activity.bytes();
+            self.receive_buffer.limit_growth(socket, read);
+        }
+    }
+
     /// The response waits for its client. Sizes the receive buffer for that, and returns what it holds once it is full.
     pub(crate) fn unread_bytes(&mut self) -> usize {
         let (read, _) = self.activity.bytes();
