@@ -35,6 +35,7 @@ mod dist;
 mod docker;
 mod docs;
 mod domains;
+mod downloads;
 mod explain;
 mod failing;
 mod failover;

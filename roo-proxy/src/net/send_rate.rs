@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What is written at once: from one full HTTP/2 frame to four.
+/// What is written at once: from one full HTTP/2 frame to sixteen.
 pub(crate) const WRITE_BYTES_MIN: usize = 16 * 1024;
-const WRITE_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const WRITE_BYTES_MAX: usize = 256 * 1024;
 
 /// Longer than most round trips, so that the burst of one congestion window does not look like a fast link.
 const INTERVAL: Duration = Duration::from_millis(200);

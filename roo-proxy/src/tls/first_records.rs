@@ -19,12 +19,17 @@ pub(super) struct FirstRecords {
 }
 
 impl FirstRecords {
+    #[inline]
+    pub(super) fn are_written(&self) -> bool {
+        self.written >= FIRST_BYTES
+    }
+
     /// Encrypts the start of `slices` as a small record, and returns its length. `None` if they can be written as they are.
     ///
     /// It never takes all bytes. So the caller writes again, and one system call sends all records.
     #[inline]
     pub(super) fn write(&mut self, session: &mut ServerConnection, slices: &[IoSlice<'_>]) -> Option<usize> {
-        if self.written >= FIRST_BYTES {
+        if self.are_written() {
             return None;
         }
 

@@ -1,6 +1,6 @@
 //! A client's connection behind its handshake.
 
-use std::io;
+use std::io::{self, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -51,6 +51,15 @@ impl HasSocket for Secured {
 impl Wire for Secured {
     fn poll_low_water(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.0.get_mut().0.poll_low_water(context)
+    }
+
+    fn encrypt(&mut self, slices: &[io::IoSlice<'_>]) -> usize {
+        let (socket, session) = self.0.get_mut();
+        if socket.is_full() && session.wants_write() || !self.1.are_written() {
+            return 0;
+        }
+        // The next write reports any error.
+        session.writer().write_vectored(slices).unwrap_or(0)
     }
 
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {

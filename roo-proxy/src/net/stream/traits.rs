@@ -70,6 +70,12 @@ pub(crate) trait Wire: HasSocket + AsyncRead + AsyncWrite + Unpin {
         Poll::Ready(Ok(send_rate::WRITE_BYTES_MIN))
     }
 
+    /// Encrypts the start of `slices` without sending it, and returns how many bytes it took. They leave with the next write
+    /// or flush. A stream without TLS takes none, and neither does one whose socket is full.
+    fn encrypt(&mut self, _slices: &[io::IoSlice<'_>]) -> usize {
+        0
+    }
+
     /// Appends to `buffer`, which must have spare capacity.
     #[inline(always)]
     fn poll_read_into(&mut self, context: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {

@@ -14,7 +14,7 @@ use crate::message::streaming;
 use crate::net::budget::{Memory, Reservation, Stall, admission::reserve};
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Phase;
-use crate::net::fairness::yield_to_sockets;
+use crate::net::fairness::{TRANSFER_TURN_BYTES, yield_to_sockets};
 use crate::net::idle_timeouts::Patience;
 use crate::net::keepalive;
 use crate::pipeline::TransformedBody;
@@ -24,9 +24,6 @@ use crate::upstream::connection::Connection;
 use crate::upstream::instance::Cause;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
-
-/// Bytes of one response after which other connections get their turn.
-const TURN_BYTES: u64 = 1 << 20;
 
 const TRUNCATED: Cause = Cause::Unanswered(Failure::Reset);
 
@@ -314,6 +311,9 @@ impl Relay {
         // What was taken from the front of the buffer is freed only with the rest.
         let buffered = if input.is_empty() { input.capacity() } else { input.capacity().max(self.room) };
         let expected = if has_length { self.body.expects().saturating_sub(input.len() as u64) } else { u64::MAX };
+        if admission::is_large(Framing::Length(expected)) {
+            self.upstream.limit_buffer_growth();
+        }
         let unread = expected.min(self.upstream.unread_bytes() as u64) as usize;
         let spooled = self.upstream.spool.as_ref().map_or(0, |spool| spool.memory_bytes());
         let transformed = self.transformed.as_ref().map_or(0, |transformed| transformed.available());
@@ -337,7 +337,7 @@ impl Relay {
         }
 
         let buffers = &connection.worker.buffers;
-        let turn_end = self.body.content() + TURN_BYTES;
+        let turn_end = self.body.content() + TRANSFER_TURN_BYTES;
         while !self.has_ended {
             self.is_blocked = false;
             if let Some(transformed) = &mut self.transformed {
@@ -369,7 +369,7 @@ impl Relay {
                     ready!(self.poll_wants_more(context, connection, client))?;
                     // Reads grow with what the client has taken.
                     let proven = (connection.activity.bytes().1 / 2).max(2 * BUFFER_BYTES as u64);
-                    self.room = buffers.room(self.body.expects().min(D::READ_BYTES_MAX).min(proven));
+                    self.room = buffers.room(self.body.expects().min(client.read_bytes_max()).min(proven));
                     match self.upstream.poll_read_body(buffers, context, self.room) {
                         // Only an orderly close ends a body without a length.
                         Poll::Ready(Ok(0)) if self.body.closed() => self.end(client)?,

@@ -24,7 +24,7 @@ pub(crate) trait Responder: Downstream {
     const HAS_END_STREAM: bool;
 
     /// How much of a response body may be read at once. It stays in memory until the client takes it.
-    const READ_BYTES_MAX: u64;
+    fn read_bytes_max(&self) -> u64;
 
     /// Bytes of the request body that were read.
     fn received(&self) -> u64;

@@ -9,15 +9,12 @@ use bytes::Bytes;
 use super::{Abort, Responder};
 use crate::net::budget::Stall;
 use crate::net::deadline::{Activity, Phase};
-use crate::net::fairness::yield_to_sockets;
+use crate::net::fairness::{TRANSFER_TURN_BYTES, yield_to_sockets};
 use crate::net::idle_timeouts::Patience;
 use crate::pipeline::StreamedBody;
 use crate::telemetry::access_log::End;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
-
-/// Bytes of one response after which other connections get their turn.
-const TURN_BYTES: u64 = 1 << 20;
 
 struct Transfer {
     body: Box<StreamedBody>,
@@ -75,7 +72,7 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
 
 impl Transfer {
     fn poll_send<D: Responder>(&mut self, context: &mut Context<'_>, to: &mut D) -> Poll<Result<(), Abort>> {
-        let turn_end = self.sent + TURN_BYTES;
+        let turn_end = self.sent + TRANSFER_TURN_BYTES;
         while !self.has_ended {
             if self.sent >= turn_end {
                 return yield_to_sockets(context);

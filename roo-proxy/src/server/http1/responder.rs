@@ -115,7 +115,10 @@ impl<S: Wire> Http1Downstream<'_, S> {
 
 impl<S: Wire> Responder for Http1Downstream<'_, S> {
     const HAS_END_STREAM: bool = false;
-    const READ_BYTES_MAX: u64 = u64::MAX;
+
+    fn read_bytes_max(&self) -> u64 {
+        u64::MAX
+    }
 
     fn received(&self) -> u64 {
         self.body.content()

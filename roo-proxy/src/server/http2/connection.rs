@@ -19,6 +19,8 @@ use super::outflow::SendQuota;
 use super::task_set::{Bell, Crew, Part};
 use super::uploads::{BODIES_PER_WINDOW, Uploads};
 use super::{FIRST_REQUEST_WITHIN, pings, protocol_errors, stream};
+use crate::net::fairness::TRANSFER_TURN_BYTES;
+use crate::net::send_rate::WRITE_BYTES_MAX;
 use crate::net::stream::Wire;
 use crate::worker::client::{Client, boxed};
 
@@ -39,9 +41,6 @@ pub(super) struct Connection<S> {
     /// Wakers of the connection itself and of the pings.
     wakers: [Waker; 2],
 }
-
-/// What one stream may have on its way out before the client has taken it.
-pub(super) const SEND_BUFFER_BYTES: usize = 64 * 1024;
 
 /// How long frames are ignored that a client has sent before it learned of a reset. Later trailers end the connection.
 const RESET_MEMORY: Duration = Duration::from_secs(30);
@@ -101,6 +100,7 @@ where
     /// Ready at the end of the connection, whatever ended it.
     pub(super) fn poll(&mut self) -> Poll<()> {
         let mut has_news = false;
+        let turn_end = self.sent_bytes() + 2 * TRANSFER_TURN_BYTES;
         for _ in 0..ROUNDS_MAX {
             let calls = self.bell.calls();
             if calls.has(Part::CREW) {
@@ -126,9 +126,17 @@ where
             if self.bell.sleep() {
                 return Poll::Pending;
             }
+            if self.sent_bytes() >= turn_end {
+                break;
+            }
         }
         self.bell.yields();
         Poll::Pending
+    }
+
+    fn sent_bytes(&self) -> u64 {
+        let (_, sent) = self.client.activity.bytes();
+        sent
     }
 
     /// Whether frames wait for one more look of the event loop, in which other responses may have come that can share their
@@ -225,7 +233,7 @@ fn builder(client: &Client, window: u32) -> Builder {
         .initial_window_size(window)
         .initial_connection_window_size(BODIES_PER_WINDOW * window)
         .data_frame_budget(SMALL_FRAMES_BYTES)
-        .max_send_buffer_size(SEND_BUFFER_BYTES)
+        .max_send_buffer_size(WRITE_BYTES_MAX)
         .max_concurrent_streams(limits.streams.max(1))
         .max_header_list_size(header_bytes)
         // The flood budget limits the frames that cause both kinds of resets. The limits of h2 would end a connection at

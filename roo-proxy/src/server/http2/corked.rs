@@ -10,12 +10,13 @@ use std::task::{Context, Poll, ready};
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::net::budget::Memory;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::net::stream::Wire;
 use crate::worker::Worker;
 
 /// A stream that buffers writes between [`cork`](Self::cork) and [`poll_uncork`](Self::poll_uncork), so that several
-/// responses share a TLS record and a system call. The h2 crate owns one handle and the connection another.
+/// responses share a TLS record, and all frames of a turn share a system call. The h2 crate owns one handle and the connection another.
 pub(super) struct Corked<S>(Rc<RefCell<State<S>>>);
 
 struct State<S> {
@@ -25,6 +26,8 @@ struct State<S> {
     worker: Rc<Worker>,
     /// Borrowed from the worker until it is written.
     buffered: BytesMut,
+    /// What `stream` has [encrypted](Wire::encrypt) since it was last flushed.
+    encrypted_bytes: usize,
     is_corked: bool,
     /// Whether a read has returned `Pending` since it was corked, and so has registered the waker.
     is_drained: bool,
@@ -33,9 +36,20 @@ struct State<S> {
 /// Room for one full frame. It is less while memory is short.
 const BUFFERED_BYTES_MAX: u64 = 2 * BUFFER_BYTES as u64;
 
+/// The content of a full TLS record.
+const RECORD_BYTES: usize = 16 * 1024;
+
 impl<S: Wire> Corked<S> {
     pub(super) fn new(stream: S, unread: BytesMut, worker: Rc<Worker>) -> Corked<S> {
-        let state = State { stream, unread, worker, buffered: BytesMut::new(), is_corked: false, is_drained: false };
+        let state = State {
+            stream,
+            unread,
+            worker,
+            buffered: BytesMut::new(),
+            encrypted_bytes: 0,
+            is_corked: false,
+            is_drained: false,
+        };
         Corked(Rc::new(RefCell::new(state)))
     }
 
@@ -79,6 +93,12 @@ impl<S: Wire> State<S> {
 
     fn poll_write(&mut self, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let bytes = slices.iter().map(|slice| slice.len()).sum();
+        if self.is_corked
+            && self.buffered.len() + bytes > RECORD_BYTES
+            && let taken @ 1.. = self.encrypt_record(slices)
+        {
+            return Poll::Ready(Ok(taken));
+        }
         if self.is_corked && self.buffered.len() + bytes <= self.worker.buffers.room(BUFFERED_BYTES_MAX) {
             if self.buffered.capacity() == 0 {
                 self.buffered = self.worker.buffers.take();
@@ -90,6 +110,28 @@ impl<S: Wire> State<S> {
             0 => Pin::new(&mut self.stream).poll_write_vectored(context, slices),
             written => Poll::Ready(Ok(written)),
         }
+    }
+
+    /// Encrypts what is buffered and a prefix of `next` as one full record, and returns the length of that prefix.
+    ///
+    /// A full frame is nine bytes longer than a record. The h2 crate writes the rest again, and it begins the next record.
+    fn encrypt_record(&mut self, next: &[IoSlice<'_>]) -> usize {
+        if self.encrypted_bytes >= Memory::current().read_bytes_max() {
+            return 0;
+        }
+
+        let mut room = RECORD_BYTES.saturating_sub(self.buffered.len());
+        let [head, payload] = [0, 1].map(|index| {
+            let slice = next.get(index).map_or(&[][..], |slice| &slice[..slice.len().min(room)]);
+            room -= slice.len();
+            IoSlice::new(slice)
+        });
+        let encrypted = self.stream.encrypt(&[IoSlice::new(&self.buffered), head, payload]);
+        self.encrypted_bytes += encrypted;
+
+        let of_next = encrypted.saturating_sub(self.buffered.len());
+        consume(&mut self.buffered, encrypted - of_next);
+        of_next
     }
 
     /// Writes all that is buffered, and in the same call a prefix of `next`, whose length it returns.
@@ -112,6 +154,7 @@ impl<S: Wire> State<S> {
     }
 
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.encrypted_bytes = 0;
         ready!(self.poll_buffered(context, &[]))?;
         if self.buffered.capacity() > 0 {
             self.worker.buffers.give(std::mem::take(&mut self.buffered));

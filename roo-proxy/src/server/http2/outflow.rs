@@ -9,11 +9,10 @@ use bytes::Bytes;
 use h2::SendStream;
 use http::HeaderMap;
 
-use super::connection::SEND_BUFFER_BYTES;
 use crate::net::budget::Memory;
 use crate::net::h2_send::poll_room;
 use crate::net::send_rate::WRITE_BYTES_MIN;
-use crate::server::multiplexed::{Turns, Writer};
+use crate::server::multiplexed::{STREAM_BUFFER_BYTES, Turns, Writer};
 use crate::worker::client::Client;
 
 /// While memory is roomy, the waiting responses of a connection divide this among their queues. Queued bytes hold a part of
@@ -67,7 +66,8 @@ impl SendQuota {
             Memory::Roomy => ALL_QUEUES_BYTES,
             Memory::Short => WRITE_BYTES_MIN,
         };
-        (allowance / self.turns.waiting().max(1)).clamp(WRITE_BYTES_MIN, SEND_BUFFER_BYTES)
+        let whole_turn = self.turn_bytes.get().max(STREAM_BUFFER_BYTES);
+        (allowance / self.turns.waiting().max(1)).clamp(WRITE_BYTES_MIN, whole_turn)
     }
 }
 
@@ -99,6 +99,11 @@ impl Outflow {
 
     pub(super) fn queued_bytes(&self) -> usize {
         self.queue.as_ref().map_or(0, |queue| queue.bytes)
+    }
+
+    /// For a fast client, one read fills a whole turn.
+    pub(super) fn read_bytes_max(&self) -> usize {
+        self.quota.queue_bytes_max().max(STREAM_BUFFER_BYTES)
     }
 
     pub(super) fn is_end_queued(&self) -> bool {

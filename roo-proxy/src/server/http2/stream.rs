@@ -277,6 +277,10 @@ impl RequestStream for Stream<'_> {
         self.outflow.poll_wants_more(context, sending).map_err(Into::into)
     }
 
+    fn read_bytes_max(&self) -> usize {
+        self.outflow.read_bytes_max()
+    }
+
     fn queued_bytes(&self) -> usize {
         self.outflow.queued_bytes()
     }

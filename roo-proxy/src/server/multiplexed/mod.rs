@@ -20,7 +20,7 @@ use crate::message::failure::Failure;
 pub(crate) use downstream::StreamDownstream;
 pub(crate) use priority::{Priority, Signal, UPDATE_BYTES_MAX};
 pub(crate) use scheduler::SMALL_BYTES_MAX;
-pub(crate) use stream::{Head, Headers, RequestStream, StreamError};
+pub(crate) use stream::{Head, Headers, RequestStream, STREAM_BUFFER_BYTES, StreamError};
 pub(crate) use turns::{Turns, Writer};
 
 /// Refuses more fields than HTTP/1 may have, where cookies are one, however many pieces they came in (RFC 9113 §8.2.3). The

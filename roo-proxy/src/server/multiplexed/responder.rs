@@ -30,8 +30,10 @@ impl From<StreamError> for Abort {
 
 impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
     const HAS_END_STREAM: bool = true;
-    /// Small, because a client may have many streams.
-    const READ_BYTES_MAX: u64 = 64 * 1024;
+
+    fn read_bytes_max(&self) -> u64 {
+        self.stream.read_bytes_max() as u64
+    }
 
     fn received(&self) -> u64 {
         self.content

@@ -9,6 +9,9 @@ use super::Writer;
 use crate::codec::{Framing, Response};
 use crate::message::request_id::RequestId;
 
+/// What a response reads or queues at once, unless its client is fast. It is small, because a client may have many streams.
+pub(crate) const STREAM_BUFFER_BYTES: usize = 64 * 1024;
+
 /// Why a stream cannot be used any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StreamError {
@@ -73,6 +76,11 @@ pub(crate) trait RequestStream {
 
     /// Ready while the queue is below its share of the connection's allowance. It does not ask for flow-control credit.
     fn poll_wants_more(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StreamError>>;
+
+    /// How much of the response body to read from the upstream at once.
+    fn read_bytes_max(&self) -> usize {
+        STREAM_BUFFER_BYTES
+    }
 
     /// The memory that the response holds on its way to the client.
     fn queued_bytes(&self) -> usize;
