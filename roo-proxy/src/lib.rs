@@ -84,7 +84,7 @@ pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use pipeline::node_health::HEALTH_PATH;
 pub use router::choice::shares_requests;
 pub use router::inheritance::{Inheritance, InheritanceEffect};
-pub use router::{CATCH_ALL_CERTIFICATE, PolicyFinding, RouteTable, RuleFinding, RuleWarning};
+pub use router::{CATCH_ALL_CERTIFICATE, ChangeLog, PolicyFinding, RouteTable, RuleFinding, RuleWarning, TableVersion};
 pub use server::thread::StartError;
 pub use services::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
 pub use telemetry::event::{Event, Events};

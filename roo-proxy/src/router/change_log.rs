@@ -1,6 +1,7 @@
-//! Tells a reader of the table which hosts have changed since it last looked.
+//! Tells a reader of a table which hosts or keys have changed since it last looked.
 
 use std::collections::HashSet;
+use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,17 +16,24 @@ const CHANGES_MAX: usize = 1024;
 
 /// The number of a table's last change. No two changes of any tables have the same number, so a table that has this one in its
 /// log was made from that table. The default is in no log.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct TableVersion(u64);
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TableVersion(u64);
 
-/// The hosts of the last changes, by their numbers.
-#[derive(Clone, Default)]
-pub(super) struct ChangeLog(RedBlackTreeMapSync<u64, HostPattern>);
+/// What the last changes of a table were for, such as hosts or keys. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct ChangeLog<T>(RedBlackTreeMapSync<u64, T>);
 
-impl ChangeLog {
-    pub(super) fn record(&mut self, host: &HostPattern) {
+impl<T> Default for ChangeLog<T> {
+    fn default() -> Self {
+        ChangeLog(RedBlackTreeMapSync::new_sync())
+    }
+}
+
+impl<T: Clone> ChangeLog<T> {
+    /// Adds a change of `item`.
+    pub fn record(&mut self, item: &T) {
         static NEXT: AtomicU64 = AtomicU64::new(1);
-        self.0.insert_mut(NEXT.fetch_add(1, Ordering::Relaxed), host.clone());
+        self.0.insert_mut(NEXT.fetch_add(1, Ordering::Relaxed), item.clone());
 
         if self.0.size() > CHANGES_MAX
             && let Some(oldest) = self.0.first().map(|(number, _)| *number)
@@ -33,17 +41,30 @@ impl ChangeLog {
             self.0.remove_mut(&oldest);
         }
     }
+
+    /// The version of the table now.
+    pub fn version(&self) -> TableVersion {
+        TableVersion(self.0.last().map_or(0, |(number, _)| *number))
+    }
+
+    /// The items that may differ from those in the table of that version. `None` if all may.
+    pub fn changed(&self, since: TableVersion) -> Option<HashSet<&T>>
+    where
+        T: Eq + Hash,
+    {
+        let later = self.0.range(since.0 + 1..).map(|(_, item)| item);
+        self.0.contains_key(&since.0).then(|| later.collect())
+    }
 }
 
 impl RouteTable {
     pub(crate) fn version(&self) -> TableVersion {
-        TableVersion(self.log.0.last().map_or(0, |(number, _)| *number))
+        self.log.version()
     }
 
     /// The hosts whose rules may differ from those in the table of that version. `None` if all may.
     pub(crate) fn changed_hosts(&self, since: TableVersion) -> Option<HashSet<&HostPattern>> {
-        let later = self.log.0.range(since.0 + 1..).map(|(_, host)| host);
-        self.log.0.contains_key(&since.0).then(|| later.collect())
+        self.log.changed(since)
     }
 
     /// The rules of the [changed hosts](RouteTable::changed_hosts), each followed by its standby.

@@ -19,8 +19,9 @@ use roo_route::{HostPattern, Protection, Route, RuleKey, is_from_labels};
 use super::choice::shares_requests;
 use super::overlap::{Placed, have_disjoint_paths, is_twin, precedes};
 use super::policies::NamedPolicies;
+use super::prefix_index::PrefixIndex;
 use super::rules::Rules;
-use super::{Entry, RouteTable, RuleFinding};
+use super::{Entry, RouteTable, RuleFinding, visits};
 
 /// What a rule has from a protected rule whose requests it takes. As text, it continues a sentence that starts with the rule.
 #[derive(Clone, PartialEq, Eq)]
@@ -140,6 +141,7 @@ impl<'a> Own<'a> {
 
     /// A canary that lacks the protection of its share gets no requests, so it takes none.
     fn takes_requests_from(&self, other: &Own<'_>) -> bool {
+        visits::count();
         let has_no_share = other.key.name.is_some() && other.written.settings().weight == Some(0);
         self.key != other.key
             && precedes(self.placed(), other.placed())
@@ -157,11 +159,15 @@ impl<'a> Own<'a> {
 /// The rules of one origin, while their inheritances are decided.
 struct OriginRules<'a> {
     rules: Vec<Own<'a>>,
-    /// The places of the protected rules of each prefix, in the order in which requests try them.
-    protected: BTreeMap<&'a str, Vec<usize>>,
+    /// The places of the rules, in the order in which requests try them.
+    order: Vec<usize>,
+    /// For each prefix, the positions in `order` of its protected rules, by the longest start of their paths.
+    protected: BTreeMap<&'a str, PrefixIndex<'a>>,
     /// The fields that any of those has. `None` if one of them is closed.
     fields: Option<BTreeSet<String>>,
     protected_https: Vec<Own<'a>>,
+    /// The places of those that may have a twin, by their prefixes.
+    https_by_prefix: PrefixIndex<'a>,
     policies: &'a NamedPolicies,
     /// One for each rule.
     decided: Vec<Option<Inheritance>>,
@@ -187,20 +193,35 @@ pub(super) fn of_rules<'a>(
     let mut order = Vec::from_iter(0..rules.len());
     order.sort_by_key(|at| (Reverse(rules[*at].key.path.as_str().len()), rules[*at].placed().rank()));
 
-    let mut protected = BTreeMap::<_, Vec<_>>::new();
-    for at in order.iter().filter(|at| rules[**at].is_protected()) {
-        protected.entry(rules[*at].key.path.as_str()).or_default().push(*at);
+    let mut protected = BTreeMap::<_, PrefixIndex<'_>>::new();
+    for (position, rule) in order.iter().map(|at| &rules[*at]).enumerate().filter(|(_, rule)| rule.is_protected()) {
+        protected.entry(rule.key.path.as_str()).or_default().add(rule.placed().longest_start(), position);
     }
+
+    let mut https_by_prefix = PrefixIndex::default();
+    for (at, rule) in protected_https.iter().enumerate() {
+        if rule.key.name.is_none() || !has_counterpart(&rules, rule.key) {
+            https_by_prefix.add(rule.key.path.as_str(), at);
+        }
+    }
+
     let fields = protected_fields(&rules);
     let decided = vec![None; rules.len()];
-    let mut origin = OriginRules { rules, protected, fields, protected_https, policies, decided };
+    let mut origin =
+        OriginRules { rules, order, protected, fields, protected_https, https_by_prefix, policies, decided };
 
     // The widest rule comes first, because a protected rule also passes on what it has inherited itself.
-    for at in order.into_iter().rev() {
-        origin.decided[at] = origin.decide(&origin.rules[at]);
+    for at in origin.order.iter().rev() {
+        origin.decided[*at] = origin.decide(&origin.rules[*at]);
     }
     origin.defer_labels();
     origin.decided
+}
+
+/// Whether one of `rules`, which are sorted by key, has the prefix and the name of the rule `https`.
+fn has_counterpart(rules: &[Own<'_>], https: &RuleKey) -> bool {
+    visits::count();
+    rules.binary_search_by(|own| (&own.key.path, &own.key.name).cmp(&(&https.path, &https.name))).is_ok()
 }
 
 fn protected_fields(rules: &[Own<'_>]) -> Option<BTreeSet<String>> {
@@ -235,7 +256,9 @@ impl OriginRules<'_> {
 
         let path = rule.key.path.as_str();
         let prefixes = path.rmatch_indices('/').map(|(end, _)| &path[..=end]);
-        let wider = prefixes.filter_map(|prefix| self.protected.get(prefix)).flatten();
+        let start = rule.placed().longest_start();
+        let wider = prefixes.filter_map(|prefix| self.protected.get(prefix)).flat_map(|index| index.overlapping(start));
+        let wider = wider.map(|position| &self.order[position]);
 
         let mut found: Option<Inheritance> = None;
         for at in wider.filter(|at| rule.takes_requests_from(&self.rules[**at])) {
@@ -256,12 +279,9 @@ impl OriginRules<'_> {
     }
 
     fn over_https(&self, rule: &Own<'_>, served: &Protection) -> Option<Inheritance> {
-        let has_counterpart = |other: &Own<'_>| {
-            let place = (&other.key.path, &other.key.name);
-            self.rules.binary_search_by(|own| (&own.key.path, &own.key.name).cmp(&place)).is_ok()
-        };
-        let mut twins =
-            self.protected_https.iter().filter(|other| is_twin(rule.key, other.key, has_counterpart(other)));
+        let nested = self.https_by_prefix.overlapping(rule.key.path.as_str());
+        let nested = nested.into_iter().map(|at| &self.protected_https[at]);
+        let mut twins = nested.filter(|other| is_twin(rule.key, other.key, has_counterpart(&self.rules, other.key)));
         let found = twins.find_map(|other| self.lack(rule, served, other.key, other.protection.clone()))?;
         Some(if found.is_protected() { Inheritance { effect: InheritanceEffect::Redirected, ..found } } else { found })
     }

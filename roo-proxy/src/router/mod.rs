@@ -30,6 +30,7 @@ mod origin_warnings;
 mod overlap;
 mod policies;
 mod policy_findings;
+mod prefix_index;
 mod probe;
 pub(crate) mod rewrite;
 pub(crate) mod rules;
@@ -53,8 +54,7 @@ use accel_directories::AccelDirectories;
 pub(crate) use accel_directories::DownloadPaths;
 pub use catch_all::CATCH_ALL_CERTIFICATE;
 pub(crate) use catch_all::catch_all_certificate;
-use change_log::ChangeLog;
-pub(crate) use change_log::TableVersion;
+pub use change_log::{ChangeLog, TableVersion};
 pub(crate) use entry::Entry;
 pub use findings::{RuleFinding, RuleWarning};
 use host_routes::HostRoutes;
@@ -80,7 +80,7 @@ pub struct RouteTable {
     streams: streams::Streams,
     len: usize,
     ports: Arc<NamedPorts>,
-    log: ChangeLog,
+    log: ChangeLog<HostPattern>,
     /// The same in all that came from one by changes; never reused.
     lineage: u64,
 }

@@ -27,6 +27,11 @@ impl<'a> Placed<'a> {
         (name.is_none(), Reverse(self.route.settings().priority), name)
     }
 
+    /// Two rules [have disjoint paths](have_disjoint_paths) unless the longest start of one begins with that of the other.
+    pub(super) fn longest_start(self) -> &'a str {
+        self.path_starts().max_by_key(|start| start.len()).unwrap_or_default()
+    }
+
     /// Each path that the rule matches starts with all of these.
     fn path_starts(self) -> impl Iterator<Item = &'a str> {
         let of_conditions = self.route.settings().matching.iter().flat_map(|conditions| {

@@ -127,3 +127,36 @@ fn indexes_are_built_before_the_first_request_where_requests_need_them() {
     table.build_indexes(served);
     assert!(has_index(&table, "site1.test:https") && has_index(&table, "site2.test:https"));
 }
+
+/// Sections of one site, each by HTTP and by HTTPS. Every second one has a client list.
+fn visits_of_sections(count: usize, section: fn(usize) -> (String, Value)) -> usize {
+    let mut rules = Vec::new();
+    for scheme in ["https", "http"] {
+        for number in 100..100 + count {
+            let (path, mut document) = section(number);
+            if number.is_multiple_of(2) {
+                document["allow_clients"] = json!(["10.0.0.0/8"]);
+            }
+            rules.push(rule(&format!("a.test:{scheme}{path}"), &document));
+        }
+    }
+
+    let mut table = RouteTable::default();
+    visits::of(|| table.change_rules(rules))
+}
+
+#[test]
+fn inheritance_compares_only_rules_whose_paths_overlap() {
+    fn by_prefix(number: usize) -> (String, Value) {
+        (format!("/section{number}/"), open())
+    }
+    fn by_condition(number: usize) -> (String, Value) {
+        (format!("/;{number}"), json!({ "match": { "regex": format!("^/section{number}/") }, "to": "http://up" }))
+    }
+
+    for section in [by_prefix, by_condition] {
+        let few = visits_of_sections(20, section);
+        let many = visits_of_sections(200, section);
+        assert!(few > 0 && many <= 11 * few, "{few}, {many}");
+    }
+}
