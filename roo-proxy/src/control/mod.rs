@@ -88,9 +88,11 @@ impl Control {
     pub fn set_services(&self, services: ServiceTable) {
         self.0.services.store(Arc::new(self.with_last_versions(services)));
         self.services_changed();
+        self.0.probes.send(ProbeRequest::Services);
     }
 
-    /// Gives one service the endpoints, latency limits and stream ports that it has in `from`. Tasks and versions stay.
+    /// Gives one service the endpoints, latency limits and stream ports that it has in `from`. Tasks and versions stay,
+    /// so no route is searched for new tasks.
     pub fn set_service(&self, service: &str, from: &ServiceTable) {
         self.0.services.rcu(|services| Arc::new(services.with_service(service, from)));
         self.services_changed();
@@ -100,7 +102,6 @@ impl Control {
         self.versions_changed();
         self.0.dispatch.retain(|service| self.0.has_service(service));
         self.0.scaled.changed.send_replace(());
-        self.0.probes.send(ProbeRequest::Services);
     }
 
     /// Notes that the agent of these services is stopping. If one of them then has no instance, its requests wait for up to
@@ -202,7 +203,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::time::Duration;
 
-    use crate::{Config, Listeners, Proxy, RouteTable};
+    use crate::{Config, Listeners, Proxy, RouteTable, ServiceTable};
 
     #[tokio::test]
     async fn a_table_is_served_with_its_indexes() {
@@ -219,5 +220,21 @@ mod tests {
             assert!(served.rules_of(&"a.test:http".parse().unwrap()).unwrap().has_index(), "{key}");
         }
         proxy.shutdown(Duration::ZERO).await;
+    }
+
+    #[tokio::test]
+    async fn only_a_change_of_all_services_has_the_routes_searched_for_tasks() {
+        let any_port = "127.0.0.1:0".parse().unwrap();
+        let (proxy, _events) =
+            Proxy::start(Listeners::bind(any_port, any_port, 1).unwrap(), Config::default()).unwrap();
+        let control = proxy.control();
+        // A running prober would take the requests.
+        proxy.shutdown(Duration::from_secs(60)).await;
+        control.0.probes.take();
+
+        control.set_service("shop", &ServiceTable::default());
+        assert_eq!(control.0.probes.take().len(), 0);
+        control.set_services(ServiceTable::default());
+        assert_eq!(control.0.probes.take().len(), 1);
     }
 }
