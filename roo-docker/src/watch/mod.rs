@@ -351,9 +351,8 @@ impl Pilot {
         if tasks(&before) != tasks(&snapshot) {
             self.moved_at = Instant::now();
         }
-        for problem in
-            snapshot.problems.iter().filter(|it| it.exposed_ports().is_none() && !before.problems.contains(it))
-        {
+        let known: BTreeSet<&Problem> = before.problems.iter().collect();
+        for problem in snapshot.problems.iter().filter(|it| it.exposed_ports().is_none() && !known.contains(*it)) {
             tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
         }
         log_new_outages(&before, &snapshot);

@@ -102,10 +102,14 @@ impl Tasks {
     /// Gives each service its tasks, at the addresses that can be reached from `nets`. It is told of those that are `led` to
     /// and can't be.
     pub(crate) fn place(&self, services: &mut [Service], nets: &[IpNet], led: &BTreeSet<String>) -> Vec<Problem> {
+        let mut by_service = BTreeMap::<&str, Vec<(&String, &Known)>>::new();
+        for (id, known) in &self.known {
+            by_service.entry(known.service.as_str()).or_default().push((id, known));
+        }
+
         let mut problems = Vec::new();
         for service in services {
-            let own: Vec<(&String, &Known)> =
-                self.known.iter().filter(|(_, known)| known.service == service.id).collect();
+            let own = by_service.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
             let reached = |known: &Known| address(&known.attachments, service.network.as_deref(), nets);
             let tasks = own.iter().filter_map(|(id, known)| {
                 let image = Some(known.image.clone()).filter(|image| !image.is_empty());
