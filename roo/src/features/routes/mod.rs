@@ -27,6 +27,7 @@ pub(crate) mod protections;
 pub(crate) mod secrets;
 mod state;
 pub(crate) mod stopped;
+mod stored_routes;
 pub(crate) mod suggest;
 mod summary;
 mod table_builder;
@@ -45,7 +46,6 @@ use roo_acme::Names;
 use roo_kv::{Key, Revision, WatchError};
 use roo_route::policy::NamedPolicy;
 use roo_route::{HostPattern, Origin, Route, Scheme};
-use rpds::RedBlackTreeMapSync;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use self::findings::{RouteFinding, SCRIPT};
@@ -55,6 +55,7 @@ pub(crate) use self::overrides::LocalOverrides;
 pub(crate) use self::prepare::validate;
 pub(crate) use self::prepare::{Prepared, Writer, prepare};
 pub(crate) use self::state::{State, StoredPolicy};
+pub(crate) use self::stored_routes::Routes;
 use self::table_builder::{Decoder, TableBuilder};
 pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
 pub(crate) use self::version::Version;
@@ -85,9 +86,6 @@ struct Channels {
     applying: Arc<tokio::sync::Mutex<()>>,
     overrides: mpsc::Sender<(LocalOverrides, oneshot::Sender<()>)>,
 }
-
-/// All routes at one revision, by key.
-pub(crate) type Routes = RedBlackTreeMapSync<Key, Stored>;
 
 /// One route in the store.
 #[derive(Debug, Clone)]
@@ -158,7 +156,7 @@ impl RouteCache {
     pub(crate) fn origins(&self, shown: impl Fn(&Key) -> bool) -> Vec<Origin> {
         let is_stream = |key: &Key| key.as_str().ends_with(":tcp") || key.as_str().ends_with(":udp");
         let page = self.0.pages.borrow().clone();
-        let routes = page.iter().flat_map(Routes::iter).filter(|(key, _)| shown(key) && !is_stream(key));
+        let routes = page.iter().flat_map(|routes| routes.iter()).filter(|(key, _)| shown(key) && !is_stream(key));
         let mut origins: Vec<Origin> = routes.filter_map(|(_, stored)| stored.served.clone()).collect();
         origins.dedup();
         origins

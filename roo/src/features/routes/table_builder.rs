@@ -132,7 +132,7 @@ impl TableBuilder {
         self.failed.remove(&key);
         let rule = canonical_rule(&key);
         let Some(entry) = entry else {
-            self.state.routes.remove_mut(&key);
+            self.state.routes.remove(&key);
             let rule = rule.ok()?;
             self.change_rule(&rule, None);
             return Some(rule.origin);
@@ -145,7 +145,7 @@ impl TableBuilder {
                 Err(error)
             }
         };
-        self.state.routes.insert_mut(key, Stored { revision: entry.mod_revision, parsed, served: served.clone() });
+        self.state.routes.insert(key, Stored { revision: entry.mod_revision, parsed, served: served.clone() });
         served
     }
 

@@ -74,11 +74,11 @@ pub(super) fn follow(
         let mut revision = None;
         while !sender.is_closed() {
             crate::task::tick(POLL_INTERVAL).await;
-            if routes.has_changed().unwrap_or(false) {
+            let is_manager = services.as_ref().is_some_and(|services| services.borrow().state == State::Watching);
+            if !is_manager && routes.has_changed().unwrap_or(false) {
                 let routes = routes.borrow_and_update().clone();
                 revision = routes.as_ref().and_then(latest_revision);
             }
-            let is_manager = services.as_ref().is_some_and(|services| services.borrow().state == State::Watching);
             let polled = match revision.filter(|_| !is_manager) {
                 Some(revision) => poll(&store, revision.0).await,
                 None => Some(Guards::default()),
@@ -93,7 +93,9 @@ pub(super) fn follow(
 
 /// `None` if no rule comes from a service.
 fn latest_revision(routes: &Routes) -> Option<Revision> {
-    routes.values().find(|stored| stored.parsed.as_ref().is_ok_and(|(_, rule)| is_of_service(rule)))?;
+    if !routes.has_swarm_routes() {
+        return None;
+    }
     routes.values().map(|stored| stored.revision).max()
 }
 

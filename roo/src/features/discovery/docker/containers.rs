@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{LabelRoute, Service, Snapshot, State};
-use roo_kv::{Entry, Error, Key, LeaseId, Revision, Status, Store, Txn, Watch};
+use roo_kv::{Batch, Entry, Error, Event, Key, LeaseId, Revision, Status, Store, Txn, Watch};
 use roo_route::Route;
 use tokio::sync::watch;
 
@@ -18,6 +18,7 @@ use super::daemon::Addresses;
 use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRules, service_of};
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
 use super::plan::tell;
+use super::plan_inputs::PlanInputs;
 use super::{SwarmState, document, level, origins, rollout, stopped};
 use crate::features::routes::stopped::{Stopped, StoppedList};
 use crate::features::routes::{Routes, value};
@@ -79,6 +80,7 @@ pub(super) struct ContainerWriter {
     unhealthy: UnhealthyContainers,
     /// The routes that this node's proxy has loaded.
     served: watch::Receiver<Option<Routes>>,
+    inputs: PlanInputs,
     addresses: watch::Receiver<Addresses>,
     writes: rollout::Writes,
 }
@@ -145,6 +147,7 @@ impl ContainerWriter {
             expiring_leases: BTreeSet::new(),
             unhealthy: UnhealthyContainers::default(),
             served: swarm.routes.follow(),
+            inputs: PlanInputs::default(),
             addresses,
             writes: rollout::Writes::new(loaded),
         }
@@ -158,10 +161,17 @@ impl ContainerWriter {
 
         loop {
             let mut due = false;
+            // A batch that reports this node's own write ends a wait, whatever else it has.
+            let was_waiting = !self.writes.are_reported();
             tokio::select! {
                 _ = tick.tick() => due = true,
                 changed = self.snapshots.changed() => if changed.is_err() { return },
-                Ok(()) = self.served.changed() => {}
+                Ok(()) = self.served.changed() => {
+                    let served = self.served.borrow_and_update().clone().unwrap_or_default();
+                    if !self.inputs.update(&served) {
+                        continue;
+                    }
+                }
                 Ok(()) = self.addresses.changed() => {}
                 batch = self.instances.next() => match batch {
                     Ok(batch) => {
@@ -170,7 +180,10 @@ impl ContainerWriter {
                             self.lease = None;
                         }
                         self.writes.saw_instances(&batch);
-                        instances::apply(self.records.get_or_insert_default(), batch, PLAIN_SOURCE);
+                        let has_changed = instances::apply(self.records.get_or_insert_default(), batch, PLAIN_SOURCE);
+                        if !has_changed && !was_waiting {
+                            continue;
+                        }
                     }
                     Err(_) => return,
                 },
@@ -181,9 +194,9 @@ impl ContainerWriter {
                 batch = self.routes.next() => match batch {
                     Ok(batch) => {
                         self.writes.saw_routes(&batch);
-                        mirror::apply(self.stored_routes.get_or_insert_default(), batch, |key, entry| {
-                            Some(Stored::of(&self.vault, key, &entry))
-                        });
+                        if !self.apply_routes(batch) && !was_waiting {
+                            continue;
+                        }
                     }
                     Err(_) => return,
                 },
@@ -199,8 +212,23 @@ impl ContainerWriter {
         }
     }
 
+    /// Follows the stored routes. Returns whether a new plan is needed. Every route of a container has a lease.
+    fn apply_routes(&mut self, batch: Batch) -> bool {
+        let stored_routes = self.stored_routes.get_or_insert_default();
+        let is_input = |event: &Event| {
+            let had_lease = stored_routes.get(event.key()).is_some_and(|stored| stored.lease.is_some());
+            let has_lease = matches!(event, Event::Put { entry, .. } if entry.lease.is_some());
+            had_lease || has_lease || self.inputs.includes(event.key())
+        };
+        let is_outdated = batch.reset || batch.events.iter().any(is_input);
+
+        mirror::apply(stored_routes, batch, |key, entry| Some(Stored::of(&self.vault, key, &entry)));
+        is_outdated
+    }
+
     async fn reconcile(&mut self, due: bool) -> Result<(), Error> {
         let snapshot = self.snapshots.borrow_and_update().clone();
+        self.inputs = PlanInputs::new(SOURCE_PREFIX, &snapshot, self.served.borrow().clone().unwrap_or_default());
         let (Some(records), Some(_), Some(stopped)) = (&self.records, &self.stored_routes, &self.stopped) else {
             return Ok(());
         };
@@ -371,8 +399,7 @@ async fn expiring_leases(
     stored_routes: &StoredRoutes,
     own: LeaseId,
 ) -> BTreeSet<LeaseId> {
-    let wanted = snapshot.services.iter().flat_map(|service| service.routes.iter().chain(&service.faulty));
-    let wanted = wanted.filter_map(document::key);
+    let wanted = document::asked_keys(snapshot);
     let leases: BTreeSet<LeaseId> =
         wanted.filter_map(|key| stored_routes.get(&key)?.lease).filter(|lease| *lease != own).collect();
     let mut expiring_leases = BTreeSet::new();

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use roo_docker::{LabelRoute, Setting, Target};
+use roo_docker::{LabelRoute, Setting, Snapshot, Target};
 use roo_kv::Key;
 use roo_route::fields::PerOrigin;
 use roo_route::{OriginSettings, Route, RuleKey};
@@ -171,6 +171,11 @@ pub(crate) fn rule(asked: &LabelRoute) -> String {
 /// The key of the rule. `None`: it is no rule.
 pub(super) fn key(asked: &LabelRoute) -> Option<Key> {
     rule(asked).parse().ok().map(|rule| keys::rule(&rule))
+}
+
+/// The keys of the rules that labels ask for, valid or not.
+pub(super) fn asked_keys(snapshot: &Snapshot) -> impl Iterator<Item = Key> {
+    snapshot.services.iter().flat_map(|service| service.routes.iter().chain(&service.faulty)).filter_map(key)
 }
 
 /// A stored route without the private key in its CA field; `None` if it holds no key.

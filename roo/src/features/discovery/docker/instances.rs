@@ -16,7 +16,6 @@ use roo_route::{Destination, DestinationHost};
 
 use super::daemon::Addresses;
 use super::{origins, version};
-use crate::features::routes::Routes;
 use crate::store::{keys, mirror};
 
 /// The door of tasks.
@@ -78,9 +77,15 @@ pub(super) enum Change {
     Delete { key: Key, seen: Revision },
 }
 
-/// Follows what is in the store. Records of other doors, and those that can't be read, are passed over.
-pub(super) fn apply(records: &mut Records, batch: Batch, door: &str) {
+/// Follows what is in the store. Records of other doors, and those that can't be read, are passed over. Returns whether
+/// `records` may have changed.
+pub(super) fn apply(records: &mut Records, batch: Batch, door: &str) -> bool {
+    let is_reset = batch.reset;
+    let keys: Vec<Key> = batch.events.iter().map(|event| event.key().clone()).collect();
+    let had_one = keys.iter().any(|key| records.contains_key(key));
+
     mirror::apply(records, batch, |_, entry| record(&entry, door));
+    is_reset || had_one || keys.iter().any(|key| records.contains_key(key))
 }
 
 fn record(entry: &Entry, door: &str) -> Option<Record> {
@@ -228,12 +233,6 @@ pub(crate) fn awaited_after(gone: &Instance) -> Instance {
 /// Whether an instance stands for a task that is awaited.
 pub(crate) fn is_awaited(instance: &Instance) -> bool {
     matches!(&instance.address.host, Host::Name(name) if name.as_ref() == NOWHERE)
-}
-
-/// The names in destinations that may be services of the Swarm.
-pub(super) fn led_to(routes: &Routes) -> BTreeSet<String> {
-    let routes = routes.iter().filter_map(|(_, stored)| stored.parsed.as_ref().ok());
-    routes.flat_map(|(_, route)| route.destinations()).filter_map(service_of).collect()
 }
 
 /// As [`service_of`], for a URL of any scheme.

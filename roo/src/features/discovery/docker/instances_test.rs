@@ -1,9 +1,7 @@
 #![allow(clippy::unwrap_used)]
 use roo_docker::State as WatchState;
-use roo_route::{Origin, Route};
 
 use super::*;
-use crate::features::routes::Stored;
 
 const LEASE: LeaseId = LeaseId(7);
 
@@ -112,18 +110,19 @@ fn the_port_stays_while_labels_do_not_say_it() {
 }
 
 #[test]
-fn the_tasks_of_services_that_routes_lead_to_are_wanted() {
-    let stored = |to: &str| {
-        let origin: Origin = "a.example:https".parse().unwrap();
-        Stored { revision: Revision(1), served: None, parsed: Ok((origin, Route::parse(to.as_bytes()).unwrap())) }
+fn registrations_of_other_sources_need_no_new_plan() {
+    let mut records = Records::new();
+    let mut needs_plan = |id: &str, source: &str| {
+        let value =
+            format!(r#"{{"version":1,"service":"shop","id":"{id}","address":"10.0.0.1:80","source":"{source}"}}"#);
+        let revision = Revision(1);
+        let entry =
+            Entry { value: value.into(), create_revision: revision, mod_revision: revision, version: 1, lease: None };
+        let event = Event::Put { key: format!("com.roo.service:shop:{id}").parse().unwrap(), entry, previous: None };
+        apply(&mut records, Batch { reset: false, events: vec![event], revision }, SOURCE)
     };
-    let routes = [
-        ("a", "http://shop_web:80"),
-        ("b", "http://tasks.Shop_Next.:80"),
-        ("c", "http://api.service.roo"),
-        ("d", "http://db.example:80"),
-        ("e", "http://10.0.0.1"),
-    ];
-    let routes: Routes = routes.iter().map(|(key, to)| (key.parse().unwrap(), stored(to))).collect();
-    assert_eq!(led_to(&routes).into_iter().collect::<Vec<_>>(), ["api", "shop_next", "shop_web"]);
+
+    assert!(needs_plan("task", SOURCE));
+    assert_eq!((0..100).filter(|number| needs_plan(&format!("api{number}"), "api")).count(), 0);
+    assert!(needs_plan("task", "api"), "it replaces a task");
 }

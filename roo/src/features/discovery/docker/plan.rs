@@ -20,13 +20,16 @@ pub(super) struct Plan {
 /// Tells of what can't be followed: in the log what is new.
 pub(super) fn tell(sender: &watch::Sender<Vec<Conflict>>, conflicts: Vec<Conflict>) {
     sender.send_if_modified(|known| {
+        if *known == conflicts {
+            return false;
+        }
+
         for conflict in conflicts.iter().filter(|conflict| !known.contains(conflict)) {
             let Conflict { service, label, origin, message, .. } = conflict;
             tracing::warn!(service, label, origin, "{message}");
         }
-        let changed = *known != conflicts;
         *known = conflicts;
-        changed
+        true
     });
 }
 
@@ -139,7 +142,7 @@ mod tests {
     #[test]
     fn a_new_label_is_written_and_a_lasting_one_is_left_alone() {
         let labels = snapshot(&[("a.example", "http://shop_web:80")]);
-        let plan_new = plan(&labels, &Routes::new_sync());
+        let plan_new = plan(&labels, &Routes::default());
         assert!(matches!(plan_new.changes.as_slice(), [Change::Put { seen: None, .. }]), "{plan_new:?}");
         assert_eq!(plan(&labels, &stored(&[("a.example:https", OURS)])), Plan::default());
     }
@@ -185,7 +188,7 @@ mod tests {
             field: "balance".to_owned(),
             value: SettingValue::Text("random".to_owned()),
         });
-        let plan = plan(&labels, &Routes::new_sync());
+        let plan = plan(&labels, &Routes::default());
         assert_eq!(plan.changes.len(), 1);
         let [conflict] = plan.conflicts.as_slice() else { panic!("one conflict expected: {:?}", plan.conflicts) };
         assert_eq!((conflict.label.as_str(), conflict.origin.as_str()), ("roo.balance", "a.example:https"));
@@ -202,7 +205,7 @@ mod tests {
                 field: field.to_owned(),
                 value: SettingValue::Text("no PEM".to_owned()),
             }];
-            let plan = plan(&labels, &Routes::new_sync());
+            let plan = plan(&labels, &Routes::default());
             let is_open = |change: &&Change| matches!(change, Change::Put { route, .. } if !route.restricts_access());
             (plan.changes.iter().filter(is_open).count(), plan.conflicts.len())
         };
@@ -255,7 +258,7 @@ mod tests {
         };
         let own = "http://shop_web:80";
         assert_eq!(refused(own, true, vec![task.clone()], &served), "shop_web");
-        assert_eq!(refused(own, true, vec![task.clone()], &Routes::new_sync()), "shop_web");
+        assert_eq!(refused(own, true, vec![task.clone()], &Routes::default()), "shop_web");
         assert_eq!(refused(own, false, vec![task.clone()], &served), "z_web", "the holder may be starting");
         assert_eq!(refused(own, true, Vec::new(), &served), "z_web", "neither runs");
         assert_eq!(refused("http://10.0.0.1:80", true, vec![task], &served), "z_web", "it only carries labels");
@@ -269,14 +272,14 @@ mod tests {
         let plan_served = plan(&labels, &stored(&[("a.example:https", OURS)]));
         assert_eq!((plan_served.changes.len(), plan_served.conflicts.len()), (0, 1));
         assert_eq!(plan_served.conflicts[0].service, "a_web");
-        let plan_new = plan(&labels, &Routes::new_sync());
+        let plan_new = plan(&labels, &Routes::default());
         assert_eq!((plan_new.changes.len(), plan_new.conflicts[0].service.as_str()), (1, "shop_web"));
         labels.services[0].routes[0].settings.push(Setting {
             label: "roo.balance".to_owned(),
             field: "balance".to_owned(),
             value: SettingValue::Text("random".to_owned()),
         });
-        let plan_refused = plan(&labels, &Routes::new_sync());
+        let plan_refused = plan(&labels, &Routes::default());
         assert_eq!(plan_refused.changes.len(), 1, "one that the proxy refuses keeps nobody away");
         assert_eq!((plan_refused.conflicts.len(), plan_refused.conflicts[0].label.as_str()), (1, "roo.balance"));
     }

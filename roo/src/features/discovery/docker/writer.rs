@@ -12,8 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
 use super::desired_rules::Conflict;
+use super::destinations::Destinations;
 use super::instances::{self, Door, Records};
 use super::plan::{Plan, plan, service_of, tell};
+use super::plan_inputs::PlanInputs;
 use super::report::Report;
 use super::{SOURCE_PREFIX, SwarmState, document, level, stopped};
 use crate::features::routes::Routes;
@@ -50,6 +52,8 @@ pub(super) struct Writer {
     seen: Arc<Snapshot>,
     /// What had to be written then, and was not yet.
     changes: Vec<Change>,
+    inputs: PlanInputs,
+    destinations: Destinations,
     /// The services that routes led to.
     led: BTreeSet<String>,
     instances: Watch,
@@ -96,6 +100,8 @@ impl Writer {
             conflicts,
             seen: Arc::default(),
             changes: Vec::new(),
+            inputs: PlanInputs::default(),
+            destinations: Destinations::default(),
             led: BTreeSet::new(),
             records: Records::new(),
             foreign: BTreeSet::new(),
@@ -132,7 +138,14 @@ impl Writer {
             tokio::select! {
                 _ = tick.tick() => due = true,
                 changed = self.snapshots.changed() => if changed.is_ok() { self.look() } else { return },
-                changed = self.routes.changed() => if changed.is_ok() { self.look() } else { return },
+                changed = self.routes.changed() => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    if !self.apply_routes() {
+                        continue;
+                    }
+                }
                 batch = self.stopped_changes.next() => {
                     let Ok(batch) = batch else { return };
                     self.stopped.apply(batch);
@@ -145,8 +158,11 @@ impl Writer {
                             self.lease = None;
                         }
                         instances::apply_foreign(&mut self.foreign, &batch, instances::SOURCE);
-                        instances::apply(&mut self.records, batch, instances::SOURCE);
                         self.has_records = true;
+                        // If another instance has freed the key of a task, the next tick writes that task.
+                        if !instances::apply(&mut self.records, batch, instances::SOURCE) {
+                            continue;
+                        }
                     }
                     Err(_) => return,
                 },
@@ -173,15 +189,46 @@ impl Writer {
         }
     }
 
+    /// Follows a change of routes. Returns whether there may be something new to write.
+    fn apply_routes(&mut self) -> bool {
+        let Some(current) = self.routes.borrow_and_update().clone() else { return false };
+        if self.inputs.update(&current) {
+            self.look();
+            return true;
+        }
+        self.follow_destinations(&current)
+    }
+
+    /// Whoever may come to write has to know the tasks of the services that routes lead to. Returns whether those
+    /// services may have changed.
+    fn follow_destinations(&mut self, current: &Routes) -> bool {
+        if !self.may_be_manager() {
+            // It would keep outdated routes in memory.
+            self.destinations = Destinations::default();
+            return false;
+        }
+
+        let has_changed = self.destinations.update(current);
+        if has_changed {
+            self.led = self.destinations.names();
+            self.handle.follow(self.led.clone());
+        }
+        has_changed
+    }
+
+    fn may_be_manager(&self) -> bool {
+        matches!(self.seen.state, State::Connecting | State::Watching)
+    }
+
     /// Compares labels and store anew.
     fn look(&mut self) {
         let Some(current) = self.routes.borrow_and_update().clone() else { return };
         self.seen = self.snapshots.borrow_and_update().clone();
+        self.inputs = PlanInputs::new(SOURCE_PREFIX, &self.seen, current.clone());
+        self.follow_destinations(&current);
 
         // A node without a Swarm manager writes nothing, so a change of one route need not make it read all.
-        if matches!(self.seen.state, State::Connecting | State::Watching) {
-            self.led = instances::led_to(&current);
-            self.handle.follow(self.led.clone());
+        if self.may_be_manager() {
             let stored = current.iter().filter_map(|(key, stored)| Some((key, stored.revision, stored.route()?)));
             self.own_stopped = stopped::list(SOURCE_PREFIX, &self.seen, stored);
         }
@@ -279,7 +326,7 @@ impl Writer {
     /// sees no difference. `false`: it must be tried again.
     async fn remove_private_keys(&mut self, lock: &Lock) -> Result<bool, Lost> {
         let Some(routes) = self.routes.borrow().clone() else { return Ok(false) };
-        for (key, stored) in &routes {
+        for (key, stored) in routes.iter() {
             if !stored.parsed.as_ref().is_ok_and(|(_, route)| service_of(route).is_some()) {
                 continue;
             }

@@ -117,7 +117,7 @@ impl Planner<'_> {
         let seen = current.routes.get(&key).map(|entry| entry.mod_revision);
         let parsed = Ok((rule.origin.clone(), route.clone()));
         let served = Some(rule.origin.clone());
-        state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
+        state.routes.insert(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
 
         self.draft.steps.push(Step { change, key, seen, ops });
         self.draft.new_fields.extend(route.newest_field().map(|field| (format!("route {rule}"), field)));

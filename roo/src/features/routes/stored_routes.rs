@@ -1,0 +1,117 @@
+//! The stored routes at one revision, and which of them differ from those at an earlier one.
+
+use std::collections::HashSet;
+use std::ops::Deref;
+
+use roo_kv::Key;
+use roo_proxy::ChangeLog;
+use roo_route::SWARM_SOURCE_PREFIX;
+use rpds::RedBlackTreeMapSync;
+
+use super::Stored;
+
+/// All routes at one revision, by key. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Routes {
+    by_key: RedBlackTreeMapSync<Key, Stored>,
+    log: ChangeLog<Key>,
+    /// How many come from the labels of Swarm services.
+    from_swarm: usize,
+}
+
+impl Routes {
+    pub(crate) fn insert(&mut self, key: Key, stored: Stored) {
+        self.from_swarm -= usize::from(self.has_source(&key, SWARM_SOURCE_PREFIX));
+        self.by_key.insert_mut(key.clone(), stored);
+        self.from_swarm += usize::from(self.has_source(&key, SWARM_SOURCE_PREFIX));
+        self.log.record(&key);
+    }
+
+    pub(crate) fn remove(&mut self, key: &Key) {
+        self.from_swarm -= usize::from(self.has_source(key, SWARM_SOURCE_PREFIX));
+        self.by_key.remove_mut(key);
+        self.log.record(key);
+    }
+
+    /// The keys that were written or removed since `before`. `None` if any key may have been.
+    pub(crate) fn changed_keys(&self, before: &Routes) -> Option<HashSet<&Key>> {
+        self.log.changed(before.log.version())
+    }
+
+    /// Whether the route under `key` has a `source` that starts with `prefix`.
+    pub(crate) fn has_source(&self, key: &Key, prefix: &str) -> bool {
+        self.by_key.get(key).and_then(Stored::source).is_some_and(|source| source.starts_with(prefix))
+    }
+
+    /// Whether any route comes from the labels of a Swarm service.
+    pub(crate) fn has_swarm_routes(&self) -> bool {
+        self.from_swarm > 0
+    }
+}
+
+impl Deref for Routes {
+    type Target = RedBlackTreeMapSync<Key, Stored>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by_key
+    }
+}
+
+#[cfg(test)]
+impl Routes {
+    /// Writes a document under `key`.
+    pub(crate) fn put(&mut self, key: &str, document: &str) {
+        let origin: roo_route::Origin = "a.example:https".parse().expect("an origin");
+        let route = roo_route::Route::parse(document.as_bytes()).expect("a route");
+        let stored = Stored { revision: roo_kv::Revision(1), served: None, parsed: Ok((origin, route)) };
+        self.insert(key.parse().expect("a key"), stored);
+    }
+}
+
+#[cfg(test)]
+impl FromIterator<(Key, Stored)> for Routes {
+    fn from_iter<I: IntoIterator<Item = (Key, Stored)>>(all: I) -> Self {
+        let mut routes = Routes::default();
+        for (key, stored) in all {
+            routes.insert(key, stored);
+        }
+        routes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OF_SERVICE: &str = r#"{"to":["http://web:80"],"source":"docker:web"}"#;
+
+    #[test]
+    fn a_reader_gets_only_the_changed_keys() {
+        let mut before = Routes::default();
+        for number in 0..100 {
+            before.put(&number.to_string(), "http://web:80");
+        }
+
+        let mut after = before.clone();
+        after.put("new", "http://web:80");
+        after.remove(&"7".parse().expect("a key"));
+        assert_eq!(after.changed_keys(&before).map(|keys| keys.len()), Some(2));
+        assert_eq!(after.changed_keys(&after).map(|keys| keys.len()), Some(0));
+        assert_eq!(after.changed_keys(&Routes::default()), None);
+    }
+
+    #[test]
+    fn routes_of_the_swarm_are_counted_through_replacements_and_removals() {
+        let mut routes = Routes::default();
+        for key in ["a", "a", "b"] {
+            routes.put(key, OF_SERVICE);
+        }
+        routes.put("a", "http://web:80");
+        assert!(routes.has_swarm_routes());
+
+        for _ in 0..2 {
+            routes.remove(&"b".parse().expect("a key"));
+            assert!(!routes.has_swarm_routes());
+        }
+    }
+}
