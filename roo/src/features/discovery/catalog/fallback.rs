@@ -13,8 +13,8 @@ use roo_kv::{Status, Store};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Records;
 use super::guards::Guards;
+use super::state::Records;
 use crate::features::discovery::docker::{self, Local};
 use crate::features::routes::{LocalOverrides, Routes};
 use crate::store::keys;

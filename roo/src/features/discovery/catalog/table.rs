@@ -18,7 +18,7 @@ use roo_kv::{Key, LeaseId};
 use roo_proxy::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
 use roo_route::{DestinationHost, Transport};
 
-use super::{CatalogState, Records, of_service};
+use super::state::{CatalogState, Records, of_service};
 use crate::features::discovery::docker::{self, Local, Near, PLAIN_SOURCE, SOURCE};
 use crate::features::discovery::latency;
 use crate::store::keys;
