@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Number;
 
 use super::{Id, Success, external};
@@ -102,7 +103,7 @@ pub(crate) enum Operator {
 }
 
 /// `put` takes `value` in base64, or `text`. The default `limit` is 1,000.
-#[derive(Deserialize, JsonSchema)]
+#[derive(JsonSchema)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Operation {
     Get { key: String },
@@ -110,6 +111,62 @@ pub(crate) enum Operation {
     Put { key: String, value: Option<String>, text: Option<String>, lease: Option<String> },
     Delete { key: String },
     DeletePrefix { prefix: String },
+}
+
+/// The fields of all operations. serde buffers a tagged enum before it reads it, so its errors could not name the field.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OperationFields {
+    op: OperationName,
+    key: Option<String>,
+    prefix: Option<String>,
+    limit: Option<u32>,
+    value: Option<String>,
+    text: Option<String>,
+    lease: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(variant_identifier, rename_all = "kebab-case")]
+enum OperationName {
+    Get,
+    GetPrefix,
+    Put,
+    Delete,
+    DeletePrefix,
+}
+
+impl<'de> Deserialize<'de> for Operation {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut fields = OperationFields::deserialize(deserializer)?;
+        let mut key = || fields.key.take().ok_or_else(|| D::Error::missing_field("key"));
+        let mut prefix = || fields.prefix.take().ok_or_else(|| D::Error::missing_field("prefix"));
+        let operation = match fields.op {
+            OperationName::Get => Self::Get { key: key()? },
+            OperationName::GetPrefix => Self::GetPrefix { prefix: prefix()?, limit: fields.limit.take() },
+            OperationName::Put => Self::Put {
+                key: key()?,
+                value: fields.value.take(),
+                text: fields.text.take(),
+                lease: fields.lease.take(),
+            },
+            OperationName::Delete => Self::Delete { key: key()? },
+            OperationName::DeletePrefix => Self::DeletePrefix { prefix: prefix()? },
+        };
+
+        let unused = [
+            fields.key.map(|_| "key"),
+            fields.prefix.map(|_| "prefix"),
+            fields.limit.map(|_| "limit"),
+            fields.value.map(|_| "value"),
+            fields.text.map(|_| "text"),
+            fields.lease.map(|_| "lease"),
+        ];
+        match unused.into_iter().flatten().next() {
+            Some(name) => Err(D::Error::custom(format!("this `op` takes no `{name}`; remove it"))),
+            None => Ok(operation),
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -364,6 +364,23 @@ mod tests {
     }
 
     #[test]
+    fn an_error_names_the_step_and_its_field() {
+        for (step, expected) in [
+            (r#"{"key": 1, "op": "get"}"#, "`success[0].key`: expected a string"),
+            (r#"{"op": "get-prefix", "prefix": "a", "limit": 5.5}"#, "`success[0].limit`: expected a whole number"),
+            (r#"{"op": "delet", "key": "a"}"#, "`success[0].op`: unknown value `delet`; did you mean `delete`?"),
+            (r#"{"op": 1, "key": "a"}"#, "`success[0].op`: expected a string"),
+            (r#"{"op": "put", "key": "a", "txt": ""}"#, "unknown field `txt`; did you mean `text`?"),
+            (r#"{"op": "delete"}"#, "`success[0]`: missing field `key`"),
+            (r#"{"op": "delete", "key": "a", "prefix": "a"}"#, "`success[0]`: this `op` takes no `prefix`"),
+        ] {
+            let body = format!(r#"{{"success": [{step}]}}"#);
+            let error = json::parse::<Transaction>(body.as_bytes()).err().map(|error| error.to_string());
+            assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{step}: {error:?}");
+        }
+    }
+
+    #[test]
     fn what_cannot_be_read_is_refused() {
         for text in [
             "",
