@@ -1,6 +1,5 @@
 //! What every write of a route through the API goes through: validation, encryption and attribution.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 
 use axum::body::Bytes;
@@ -43,17 +42,14 @@ pub(super) async fn validate(
     api: &RoutesApi,
     rights: &Rights,
     rule: &RuleKey,
-    mut value: Bytes,
+    value: Bytes,
     new_users: &mut NewUsers,
 ) -> Result<(Prepared, Bytes, usize), ApiError> {
     let (state, key) = (api.routes.state(), keys::rule(rule));
     if let Some(reason) = state.reserved(rule) {
         return Err(ApiError::new(StatusCode::CONFLICT, "reserved-host", reason).hint("use another host name"));
     }
-    let decoded = text::decode(&value).ok().filter(|text| text.as_bytes() != value.trim_ascii_end());
-    if let Some(text) = decoded.filter(|_| Route::parse_new(&value).is_err()).map(Cow::into_owned) {
-        value = text.into();
-    }
+    let value = in_utf8(&value)?;
     let stored = replaced(api, &key, &value).await?;
     let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
     let mut regex_bytes = 0;
@@ -71,6 +67,14 @@ pub(super) async fn validate(
     new_users.add(&state, rule, &prepared.route)?;
     check_inheritance(state.table, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
+}
+
+/// `value` itself if it is a valid route, and otherwise its text, such as that of a file in UTF-16.
+fn in_utf8(value: &Bytes) -> Result<Bytes, ApiError> {
+    let text = text::decode(value)
+        .map_err(|error| ApiError::bad_request("bad-route", format!("cannot read the route: {error}")))?;
+    let is_kept = text.as_bytes() == value.trim_ascii_end() || Route::parse_new(value).is_ok();
+    Ok(if is_kept { value.clone() } else { text.into_owned().into() })
 }
 
 /// Refuses a route that takes requests from differently protected routes, since it would be closed.
