@@ -3,7 +3,7 @@
 use roo_kv::ReadLevel;
 use serde::{Deserialize, Deserializer};
 
-use crate::input::{boolean, printable_message, quote};
+use crate::input::{boolean, json, quote};
 
 /// `level=linearizable|leader|stale`.
 #[derive(Debug, Default, Clone, Copy, Deserialize)]
@@ -37,7 +37,7 @@ pub(crate) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D
 pub(super) fn explain(text: &str) -> String {
     let text = text.split_once("query string: ").map_or(text, |(_, rest)| rest);
     let Some((name, message)) = text.split_once(": ").filter(|(name, _)| !name.contains(' ')) else {
-        return format!("invalid query: {}", printable_message(text));
+        return format!("invalid query: {}", json::reword(text));
     };
     let problem = if ["invalid digit", "cannot parse integer"].iter().any(|start| message.starts_with(start)) {
         "expected a whole number of 0 or more".to_owned()
@@ -46,7 +46,7 @@ pub(super) fn explain(text: &str) -> String {
     } else if message.starts_with("provided string was not") {
         "expected true or false".to_owned()
     } else {
-        printable_message(message)
+        json::reword(message)
     };
     format!("invalid query parameter {}: {problem}", quote(name))
 }
@@ -83,12 +83,9 @@ mod tests {
         for (query, expected) in [
             ("limit=ten", "invalid query parameter `limit`: expected a whole number of 0 or more"),
             ("limit=999", "invalid query parameter `limit`: the number is too large"),
-            ("level=stael", "invalid query parameter `level`: unknown variant `stael`, expected "),
+            ("level=stael", "invalid query parameter `level`: unknown value `stael`; did you mean `stale`?"),
             ("keys=2", "invalid query parameter `keys`: invalid value `2`: expected true or false"),
-            (
-                "limti=1",
-                "invalid query parameter `limti`: unknown field `limti`, expected one of `limit`, `level`, `keys`",
-            ),
+            ("limti=1", "invalid query parameter `limti`: unknown field `limti`; did you mean `limit`?"),
             ("limit=1&limit=2", "invalid query: duplicate field `limit`"),
         ] {
             let error = parse(query).expect_err(query);

@@ -122,27 +122,28 @@ async fn errors_are_escaped_and_name_the_field() -> Result<()> {
     let printed = text(&roo(Some(&node), &["txn", &file.to_string_lossy()]).await?);
     ensure!(printed.contains(r"\u{1b}[31mred") && !printed.contains('\u{1b}'), "{printed}");
     for (method, path, body, expected) in [
-        (Method::POST, "txn", r#"{"success": [7]}"#, "`success[0]`: invalid type: integer `7`"),
+        (Method::POST, "txn", r#"{"success": [7]}"#, "`success[0]`: expected an object, found the number 7"),
         (
             Method::POST,
             "txn",
             r#"{"success": [{"op": "put", "key": "a", "text": 1}]}"#,
-            "integer `1`, expected a string",
+            "`success[0].text`: expected a string, found 1; write \"1\" in quotes",
         ),
         (Method::POST, "txn", &"[".repeat(100_000), "nested more than 64 levels"),
+        (Method::POST, "leases", r#"{"ttl": true}"#, "`ttl`: expected a duration such as \"30s\""),
         (
-            Method::POST,
-            "leases",
-            r#"{"ttl": true}"#,
-            "`ttl`: invalid type: boolean `true`, expected a duration such as \"30s\"",
+            Method::PUT,
+            "services/shop/1",
+            r#"{"adress": "127.0.0.1:9"}"#,
+            "unknown field `adress`; did you mean `address`?",
         ),
-        (Method::PUT, "services/shop/1", r#"{"adress": "127.0.0.1:9"}"#, "unknown field `adress`, expected one of"),
         (
             Method::PUT,
             "services/shop/1",
             r#"{"address": "127.0.0.1:9", "weight": "5"}"#,
-            "`weight`: invalid type: string",
+            "found the string `5`; remove the quotes",
         ),
+        (Method::PUT, "kv/com.roo.host:a.test:http", "{\0}\0", "the byte 0x00, which is not UTF-8 text; save it as"),
         (Method::POST, "tokens", &" ".repeat(3 << 20), "a token request has at most"),
         (Method::GET, "kvs?limit=ten", "", "invalid query parameter `limit`: expected a whole number"),
         (Method::GET, "kvs/%ff", "", "the key in the path is not valid UTF-8"),

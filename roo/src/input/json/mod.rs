@@ -1,14 +1,16 @@
 //! JSON that people write: decoded as text, checked against limits, with errors that name the field and the line.
 
 mod duration;
+mod message;
 mod token;
 
 use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
-use super::{printable_message, quote, text};
+use super::{quote, text};
 pub(crate) use duration::JsonDuration;
+pub(crate) use message::reword;
 use token::{Kind, Token, Tokens};
 
 /// The deepest nesting of arrays and objects.
@@ -84,7 +86,7 @@ fn parse_text<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T, J
 fn explain(error: &serde_json::Error, path: Option<&serde_path_to_error::Path>) -> JsonError {
     // The message may be shortened, so the position is taken out of it and appended.
     let full = error.to_string();
-    let message = printable_message(full.rsplit_once(" at line ").map_or(&full, |(message, _)| message));
+    let message = reword(full.rsplit_once(" at line ").map_or(&full, |(message, _)| message));
     let place = format!("line {}, column {}", error.line(), error.column());
 
     JsonError(match path.filter(|path| path.iter().next().is_some()) {
@@ -207,15 +209,17 @@ mod tests {
     fn errors_name_the_field_and_the_line() {
         for (text, expected) in [
             (" ", "the document is empty"),
-            ("{\n\"name\": 1.3}", "`name`: invalid type: floating point `1.3`, expected a string (line 2, "),
-            (r#"{"count": "3"}"#, r#"`count`: invalid type: string "3""#),
-            (r#"{"steps": [{"kind": "get"}, 7]}"#, "`steps[1]`: invalid type: integer `7`"),
+            ("{\n\"name\": 1.3}", "`name`: expected a string, found 1.3; write \"1.3\" in quotes (line 2, "),
+            (r#"{"name": null}"#, "`name`: expected a string, found null"),
+            (r#"{"count": "3"}"#, "from 0 to 255, found the string `3`; remove the quotes"),
+            (r#"{"count": -1}"#, "`count`: expected a whole number from 0 to 255, found the number -1"),
+            (r#"{"steps": {}}"#, "`steps`: expected an array, found an object"),
+            (r#"{"steps": [{"kind": "get"}, 7]}"#, "`steps[1]`: expected an object, found the number 7"),
+            (r#"{"steps": [[]]}"#, "`steps[0]`: expected an object, found an array"),
             (r#"{"steps": [{}]}"#, "`steps[0]`: missing field `kind` (line 1, "),
-            (
-                r#"{"steps": [{"kind": "delet"}]}"#,
-                "`steps[0].kind`: unknown variant `delet`, expected `get` or `delete`",
-            ),
-            (r#"{"\u001b[31mred": 1}"#, r"unknown field `\u{1b}[31mred`, expected one of `name`, `count`, `steps`"),
+            (r#"{"steps": [{"kind": "delet"}]}"#, "`steps[0].kind`: unknown value `delet`; did you mean `delete`?"),
+            (r#"{"nmae": 1}"#, "unknown field `nmae`; did you mean `name`?"),
+            (r#"{"\u001b[31mred": 1}"#, r"unknown field `\u{1b}[31mred`; use one of `name`, `count`, `steps`"),
             (r#"{"count": 1, "count": 2}"#, "duplicate field `count`"),
             ("{}x", "invalid JSON: trailing characters (line 1, column 3)"),
             ("{\n // note\n}", "invalid JSON: key must be a string (line 2, column 2)"),
