@@ -35,6 +35,7 @@ fn a_value_of_the_wrong_type_is_an_error() {
         (r#"{"api": {"tls": true}}"#, "not an object"),
         (r#"{"trusted_proxies": [{"cidr": "10.0.0.0/8"}]}"#, "must be text or an array of text, not an object"),
         (r#"{"peers": true}"#, "not true"),
+        (r#"{"peers": 5.5}"#, "must be text or an array of text, not a number"),
         (r#"{"acme": {"directory": {}}}"#, "`acme.directory` in c.json must be"),
         (r#"{"debug": true, "debug": false}"#, "`debug` appears twice"),
     ] {

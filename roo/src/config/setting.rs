@@ -277,7 +277,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .list(),
 
     CLUSTER.setting("peers", "ADDRS", "Raft addresses of the nodes (comma-separated); the default port is 6300. Excludes --dns")
-        .list().original(&["Cluster", "BootstrapHosts"]).also(&["peer"]),
+        .text().list().original(&["Cluster", "BootstrapHosts"]).also(&["peer"]),
     CLUSTER.setting("dns", "NAME", "Discover the nodes by resolving this name, for example tasks.roo_roo.")
         .text().original(&["Cluster", "DNS"]).see("../how-to/manage-nodes.md#dns-discovery"),
     CLUSTER.setting("service", "NAME", "This node's Swarm service; its tasks are the nodes unless --peers or --dns is set")
