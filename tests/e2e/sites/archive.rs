@@ -47,6 +47,7 @@ async fn an_archive_gives_the_same_site_as_its_directory_and_cannot_leave_it() -
         ("touch 'c\\d'; tar -cf - .", "rename it"),
         ("mkdir wal; touch node wal/1; tar -cf - .", "is a Roo data directory"),
         ("echo ROOBACK > c; tar -cf - .", "is a Roo backup"),
+        ("touch c.backup.secret; tar -cf - .", "is the cluster's secret"),
         ("truncate -s 10G c; tar -cSf - .", "more than 1.00 MiB"),
         ("truncate -s 100k c; tar -cSf - --format=pax .", "sparse"),
         ("tar -cf - a b | head -c 1024", "ends early"),

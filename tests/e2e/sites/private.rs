@@ -30,6 +30,8 @@ async fn data_directories_and_backups_are_neither_published_nor_served() -> Resu
     }
     roo(&node, &format!("backup {root}saved/monday"), 0, &[]).await?;
     roo(&node, &format!("site publish docs {root}saved"), 1, &["monday is a Roo backup"]).await?;
+    let kept = directory(&context, "kept", &[("roo.backup.secret", b"text")])?;
+    roo(&node, &format!("site publish docs {kept}"), 1, &["roo.backup.secret is the cluster's secret"]).await?;
     roo(&node, &format!("site publish docs {www}"), 0, &[]).await?;
 
     std::os::unix::fs::symlink("node/node", context.path("link"))?;

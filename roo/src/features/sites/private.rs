@@ -36,14 +36,18 @@ fn data_directory_of_entries(directory: &Path) -> Option<&Path> {
 }
 
 /// Such as `roo.backup.secret`, or `monday.secret` beside the backup `monday`.
-fn is_secret_of_backup(path: &Path) -> bool {
+pub(super) fn is_secret_of_backup(path: &Path) -> bool {
     if path.extension().is_none_or(|it| it != "secret") {
         return false;
     }
     let backup = path.with_extension("");
     // Opening a FIFO would wait for a writer.
-    backup.extension().is_some_and(|it| it == "backup")
-        || backup.is_file() && File::open(&backup).is_ok_and(|file| is_backup(&file))
+    is_named_as_secret_of_backup(path) || backup.is_file() && File::open(&backup).is_ok_and(|file| is_backup(&file))
+}
+
+/// Such as `roo.backup.secret`. It does not touch the disk.
+pub(super) fn is_named_as_secret_of_backup(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().ends_with(b".backup.secret")
 }
 
 pub(super) fn is_backup(file: &File) -> bool {

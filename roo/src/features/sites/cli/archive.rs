@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::path::Path;
 
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
@@ -9,7 +10,8 @@ use roo_route::files::is_served;
 use tar::EntryType;
 
 use super::selection::{
-    BACKUP, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal, warn_of_special_file,
+    BACKUP, BACKUP_SECRET, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal,
+    warn_of_special_file,
 };
 use crate::error::Failure;
 use crate::features::sites::private;
@@ -75,6 +77,8 @@ impl Tree {
                 return Err(refused(BAD_NAME));
             } else if path.contains("GNUSparseFile.") {
                 return Err(refused("is a sparse file in pax format: archive it without --sparse"));
+            } else if private::is_named_as_secret_of_backup(Path::new(&path)) {
+                return Err(refused(BACKUP_SECRET));
             }
 
             bytes = bytes.saturating_add(entry.size());

@@ -1,13 +1,14 @@
 //! Finds the files of a site in a local directory.
 
-use std::fs::File;
+use std::fs::{DirEntry, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use roo_route::files::is_served;
 
 use super::selection::{
-    BACKUP, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal, warn_of_special_file,
+    BACKUP, BACKUP_SECRET, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal,
+    warn_of_special_file,
 };
 use crate::cli::cause;
 use crate::error::Failure;
@@ -42,7 +43,9 @@ impl Walk {
     /// `prefix` is its path in the site: empty, or with a final slash.
     fn directory(&mut self, directory: PathBuf, prefix: &str) -> Result<(), Failure> {
         let entries = std::fs::read_dir(&directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let entries = entries.map_err(|error| unreadable(&directory, &error))?;
+        let mut entries = entries.map_err(|error| unreadable(&directory, &error))?;
+        // So each run refuses the same file, and a backup before its secret.
+        entries.sort_by_cached_key(DirEntry::file_name);
         self.parents.push(directory);
         for entry in entries {
             let name = entry.file_name();
@@ -74,6 +77,8 @@ impl Walk {
             Err(refusal(data.display(), DATA_DIRECTORY))
         } else if File::open(&location).is_ok_and(|file| private::is_backup(&file)) {
             Err(refusal(written.display(), BACKUP))
+        } else if private::is_secret_of_backup(&location) {
+            Err(refusal(written.display(), BACKUP_SECRET))
         } else {
             self.selection.add(path, metadata.len(), Content::OnDisk(location))
         }

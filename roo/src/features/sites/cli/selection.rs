@@ -15,6 +15,7 @@ pub(super) const BAD_NAME: &str =
     "has a name that no URL can have (too long, not UTF-8, or with \\ or a control character): rename it";
 pub(super) const DATA_DIRECTORY: &str = "is a Roo data directory, which holds secrets: publish a directory without it";
 pub(super) const BACKUP: &str = "is a Roo backup: move it out of the directory";
+pub(super) const BACKUP_SECRET: &str = "is the cluster's secret for a Roo backup: move it out of the directory";
 pub(super) const LINK_OUT: &str = "is a link out of the directory: remove it, or copy what it points to";
 pub(super) const LINK_LOOP: &str = "is a link to a directory that holds it: remove it";
 
