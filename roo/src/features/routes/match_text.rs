@@ -18,7 +18,7 @@ fn conditions(matching: &Match) -> Vec<String> {
     let mut all = Vec::new();
     all.extend(matching.exact.iter().map(|path| format!("= {path}")));
     all.extend(matching.prefix.iter().map(ToString::to_string));
-    all.extend(matching.regex.iter().map(|pattern| format!("~ {}", pattern.as_str())));
+    all.extend(matching.regex.iter().map(|pattern| on_regex(pattern.as_str())));
     all.extend(list(&matching.methods));
     all.extend(matching.headers.iter().map(|(name, value)| on_value("header", name.as_str(), value)));
     all.extend(matching.query.iter().map(|(name, value)| on_value("query", name, value)));
@@ -30,6 +30,16 @@ fn conditions(matching: &Match) -> Vec<String> {
     }
     all.extend(matching.not.iter().map(|other| format!("not {}", operand(other))));
     all
+}
+
+/// An exact path that ignores case, as in an imported nginx `map`, is stored as an expression: `(?i)^/team\.html$`.
+fn on_regex(pattern: &str) -> String {
+    let is_literal =
+        |path: &&str| path.replace(r"\.", "").chars().all(|c| c.is_ascii_alphanumeric() || "/-_%".contains(c));
+    match pattern.strip_prefix("(?i)^/").and_then(|rest| rest.strip_suffix('$')).filter(is_literal) {
+        Some(path) => format!("= /{} (any case)", path.replace(r"\.", ".")),
+        None => format!("~ {pattern}"),
+    }
 }
 
 fn operand(matching: &Match) -> String {
@@ -63,6 +73,8 @@ mod tests {
         for (matching, expected) in [
             (json!({ "exact": "/xmlrpc.php" }), "= /xmlrpc.php"),
             (json!({ "regex": "[.]php$", "methods": ["GET", "POST"] }), "~ [.]php$ and GET,POST"),
+            (json!({ "regex": r"(?i)^/old-page\.html$" }), "= /old-page.html (any case)"),
+            (json!({ "regex": "(?i)^/old.html$" }), "~ (?i)^/old.html$"),
             (json!({ "headers": { "X-Token": "secret" } }), "header x-token"),
             (json!({ "any": [{ "exact": "/a" }, { "prefix": "/b" }] }), "(= /a or /b/)"),
             (json!({ "not": [{ "exact": "/a", "clients": ["10.0.0.0/8"] }] }), "not (= /a and from 10.0.0.0/8)"),
