@@ -198,7 +198,7 @@ impl Rights {
     /// # Errors
     /// What to answer if `is_listed`, the result of one of the checks above, is false for `key`.
     pub(crate) fn check_listed(&self, is_listed: bool, key: &str) -> Result<(), ApiError> {
-        if is_listed { Ok(()) } else { Err(self.refusal(&format!("read `{key}`"))) }
+        if is_listed { Ok(()) } else { Err(self.refusal(&format!("read {}", self.subject(key)))) }
     }
 
     /// Whether `key` may be written and deleted. The host `*` gets the requests for all names, so no prefix grants it.
@@ -215,7 +215,7 @@ impl Rights {
     /// # Errors
     /// What to answer if `key` may not be read.
     pub(crate) fn check_read(&self, key: &str) -> Result<(), ApiError> {
-        if self.may_read(key) { Ok(()) } else { Err(self.refusal(&format!("read `{key}`"))) }
+        if self.may_read(key) { Ok(()) } else { Err(self.refusal(&format!("read {}", self.subject(key)))) }
     }
 
     /// # Errors
@@ -225,7 +225,7 @@ impl Rights {
             return Ok(());
         }
         let reason = if keys::is_of_catch_all(key) { ", since the host `*` needs `--admin`" } else { "" };
-        Err(self.refusal(&format!("write `{key}`{reason}")))
+        Err(self.refusal(&format!("write {}{reason}", self.subject(key))))
     }
 
     /// # Errors
@@ -275,6 +275,22 @@ impl Rights {
         }
     }
 
+    /// The hosts and sites of `roo token add --host` and `--site`, such as ``the host `shop.example` ``.
+    fn hosts_and_sites(&self) -> Vec<String> {
+        let prefixes = self.write.prefixes().unwrap_or_default();
+        let sites = prefixes.iter().filter_map(|prefix| keys::site_of_prefix(prefix));
+        let hosts = self.hosts.as_slice().iter().map(|host| format!("the host `{host}`"));
+        hosts.chain(sites.map(|site| format!("the site `{site}`"))).collect()
+    }
+
+    /// `key` for a refusal. A token for hosts or sites was made without naming keys, so it is told the route or the site.
+    fn subject(&self, key: &str) -> String {
+        let route = keys::rule_of(key).map(|rule| format!("the route `{rule}`"));
+        let site = key.strip_prefix(keys::SITE_PREFIX).and_then(|rest| rest.split_once(':'));
+        let named = route.or(site.map(|(name, _)| format!("the site `{name}`")));
+        named.filter(|_| !self.hosts_and_sites().is_empty()).unwrap_or_else(|| format!("`{key}`"))
+    }
+
     fn refusal(&self, what: &str) -> ApiError {
         match self.lack {
             Lack::NoToken => ApiError::token_needed(),
@@ -286,8 +302,12 @@ impl Rights {
                     .hint("start it with a --token that may; `roo token add` creates one")
             }
             Lack::OutOfScope => {
+                let own = self.hosts_and_sites().join(", ");
+                let own = if own.is_empty() { own } else { format!("it may use {own}; ") };
                 ApiError::new(StatusCode::FORBIDDEN, "not-allowed", format!("the token `{}` may not {what}", self.who))
-                    .hint("an administrator sees its permissions in `roo token ls`, and can add another token")
+                    .hint(format!(
+                        "{own}an administrator sees its permissions in `roo token ls`, and can add another token"
+                    ))
             }
         }
     }
@@ -313,6 +333,22 @@ mod tests {
             assert_eq!(scope.holds(key), expected, "{key}");
         }
         assert!(!Scope::none().holds("a") && Scope::of(&[String::new()]).holds("a"));
+    }
+
+    #[test]
+    fn a_token_for_hosts_and_sites_is_told_them_instead_of_keys() {
+        let docs = Scope::of(&[format!("{}docs:", keys::SITE_PREFIX)]);
+        let hosts = Hosts::parse(&["shop.example".to_owned()]).expect("valid");
+        let rights = Rights { hosts, ..Rights::within("ci", docs.clone(), docs) };
+        for (key, expected) in [
+            ("com.roo.host:bank.example:https", "may not write the route `bank.example:https`"),
+            ("com.roo.site:blog:versions", "may not write the site `blog`"),
+            ("app/a", "may not write `app/a`"),
+        ] {
+            let error = format!("{:?}", rights.check_write(key));
+            assert!(error.contains(expected), "{error}");
+            assert!(error.contains("it may use the host `shop.example`, the site `docs`;"), "{error}");
+        }
     }
 
     #[test]
