@@ -14,7 +14,7 @@ done
 
 if ! may_skip || available "the shell scripts' linter" shellcheck; then
   shellcheck --external-sources misc/{dist,image,isolate,parts,rootfs,soak,test}.sh misc/*/*.sh \
-    misc/deb/{postinst,prerm} tests/e2e/{installer,package}/*.sh tests/{podman,release,shipped}/*.sh
+    misc/deb/{postinst,prerm,postrm} tests/e2e/{installer,package}/*.sh tests/{podman,release,shipped}/*.sh
   count=$((count + 1))
 fi
 

@@ -32,9 +32,9 @@ install -D -m 644 -t "$share/roo" "$here"/misc/{haproxy.cfg,keepalived.conf}
 # Under these names the binary behaves as the programs of Lobby.
 ln -s roo "$root/usr/bin/lobbyd"
 ln -s roo "$root/usr/bin/lobbyctl"
-# They may hold a secret, and only systemd reads them.
-install -D -m 600 "$here/misc/deb/roo-agent.default" "$root/etc/default/roo-agent"
-install -D -m 600 "$here/misc/deb/default" "$root/etc/default/roo"
+# postinst copies these to /etc/default. As conffiles, each new comment in them would stop an upgrade with a question.
+install -D -m 644 "$here/misc/deb/roo-agent.default" "$share/roo/default/roo-agent"
+install -D -m 644 "$here/misc/deb/default" "$share/roo/default/roo"
 "$roo" man "$share/man/man1" >&2
 gzip -9n "$share"/man/man1/*
 "$roo" completion bash >"$share/bash-completion/completions/roo"
@@ -53,8 +53,8 @@ stamp=$(TZ=UTC git -C "$here" log -1 --format=%cd --date=format-local:%Y%m%d%H%M
 architecture=$(dpkg --print-architecture)
 glibc=$(objdump -p "$roo" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)
 
-install -m 755 "$here"/misc/deb/{postinst,prerm} "$root/DEBIAN"
-printf '%s\n' /etc/default/roo /etc/default/roo-agent /etc/logrotate.d/roo >"$root/DEBIAN/conffiles"
+install -m 755 "$here"/misc/deb/{postinst,prerm,postrm} "$root/DEBIAN"
+echo /etc/logrotate.d/roo >"$root/DEBIAN/conffiles"
 cat >"$root/DEBIAN/control" <<END
 Package: roo
 Version: $version${stamp:++git$stamp}

@@ -1,6 +1,7 @@
 //! The Debian package and the files of the container image.
 
 mod build_host;
+mod upgrades;
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -32,6 +33,7 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     build.arg(roo_bin()).arg(context.dir()).env("DPKG_DEB_COMPRESSOR_TYPE", "none");
     let package = succeed(&mut build).await?;
     succeed(Command::new("dpkg-deb").args(["--extract", package.trim()]).arg(&root)).await?;
+    upgrades::postinst(&root, "", None).await?;
 
     for file in [
         "man/man1/roo.1.gz",
@@ -112,24 +114,6 @@ async fn grow_into_cluster(family: &str) -> Result<()> {
     command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/package/ports.sh")).arg(roo_bin()).arg(family);
 
     succeed(command.current_dir(context.dir()).kill_on_drop(true)).await.map(drop)
-}
-
-#[tokio::test]
-async fn the_debian_package_compares_versions_as_numbers() -> Result<()> {
-    const WITH_STUBS: &str = r#"getent() { :; }; systemctl() { :; }; kill() { :; }; . "$0""#;
-    let postinst = concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/deb/postinst");
-    let context = Context::new();
-    let root = context.path("root");
-    std::fs::create_dir_all(root.join("run/systemd/system"))?;
-
-    for (earlier, needs_restart) in [("0.3.0", true), ("0.9.0", false), ("0.10.0+git20270102000000", false)] {
-        let mut command = Command::new("sh");
-        command.args(["-c", WITH_STUBS, postinst, "configure", earlier]).env("DPKG_ROOT", &root);
-
-        let printed = succeed(&mut command).await?;
-        ensure!(printed.contains("systemctl restart roo") == needs_restart, "{earlier}: {printed}");
-    }
-    Ok(())
 }
 
 /// The unit's command, environment and system call filter, with its paths below `root` and its listeners on loopback.

@@ -7,7 +7,7 @@ install_package() {
   # Up to 0.10.0, the script was at the top of misc/.
   script=$(find "/opt/$1/source/misc" -name deb.sh)
   package=$(DPKG_DEB_COMPRESSOR_TYPE=none "$script" "/opt/$1/roo" "/root/$1")
-  dpkg --install --force-confold "$package"
+  dpkg --install "$package"
 }
 
 configure() { printf '%s\n' "$@" >>/etc/default/roo; }

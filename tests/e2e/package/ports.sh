@@ -20,7 +20,8 @@ eventually() {
 
 # configure MACHINE [EARLIER_VERSION]: what dpkg does, below the machine's directory.
 configure() {
-  install -D "$deb/default" "$1/etc/default/roo"
+  install -D "$deb/default" "$1/usr/share/roo/default/roo"
+  install -D "$deb/roo-agent.default" "$1/usr/share/roo/default/roo-agent"
   DPKG_ROOT=$PWD/$1 sh "$deb/postinst" configure "${2:-}"
 }
 
