@@ -59,8 +59,13 @@ pub(crate) fn as_yaml(text: &str) -> Option<String> {
 
 /// Parses a configuration file, which may have comments (`//`, `/* */`, `#`) and trailing commas, but no repeated key.
 pub(crate) fn parse_with_comments<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
+    parse_large_with_comments(bytes, VALUES_MAX)
+}
+
+/// As [`parse_with_comments`], with up to `values_max` keys and values.
+pub(crate) fn parse_large_with_comments<T: DeserializeOwned>(bytes: &[u8], values_max: usize) -> Result<T, JsonError> {
     let text = without_comments(&decode(bytes)?);
-    let parsed = parse_text(&text, VALUES_MAX)?;
+    let parsed = parse_text(&text, values_max)?;
     refuse_repeated_keys(&text)?;
     Ok(parsed)
 }

@@ -19,6 +19,9 @@ use crate::features::routes::web_root;
 use crate::input::text::{self, FILE_BYTES_MAX};
 use crate::input::{json, printable, quote};
 
+/// The most keys and values in Caddy's JSON: 100 for each of 10,000 sites. A site with only `reverse_proxy` takes 27.
+const CADDY_VALUES_MAX: usize = 1_000_000;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportArgs {
     /// Host names for the sites that have none, such as `_` or `:80`, or `*` for all unknown hosts (comma-separated)
@@ -76,7 +79,7 @@ impl Proxy {
             None
         } else if is_json(&source.text) {
             let is_caddy = |config: Value| config["apps"].is_object();
-            (source.text.contains("\"apps\"") && json::parse_with_comments(source.text.as_bytes()).is_ok_and(is_caddy))
+            (source.text.contains("\"apps\"") && parse_caddy(source.text.as_bytes()).is_ok_and(is_caddy))
                 .then_some(Self::Caddy)
         } else if name.contains("caddyfile")
             || starts(&["reverse_proxy", "file_server", "php_fastcgi", "redir", "respond"])
@@ -220,7 +223,11 @@ fn is_json(text: &str) -> bool {
 
 fn caddy_json(source: &Source, ignored: &[String]) -> Result<Value, String> {
     let bytes = if is_json(&source.text) { source.text.clone().into_bytes() } else { adapt(source, ignored)? };
-    json::parse_with_comments(&bytes).map_err(|error| format!("{}: {error}", source.name))
+    parse_caddy(&bytes).map_err(|error| format!("{}: {error}", source.name))
+}
+
+fn parse_caddy(bytes: &[u8]) -> Result<Value, json::JsonError> {
+    json::parse_large_with_comments(bytes, CADDY_VALUES_MAX)
 }
 
 /// Replaces each `{$NAME}` and `{$NAME:default}`, as Caddy does before it parses a file.
@@ -321,5 +328,23 @@ pub(super) async fn refuse_stale_rules(client: &ClientArgs, request: &ApplyReque
             "the rule {old} of an earlier import would stay; nothing was changed. Import all files of the set {set} with --prune"
         ))),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_json_of_10_000_caddy_sites_is_recognized_and_read() {
+        let proxy = serde_json::json!({ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:80" }] });
+        let handle = serde_json::json!([{ "handler": "subroute", "routes": [{ "handle": [proxy] }] }]);
+        let route = |host: String| serde_json::json!({ "match": [{ "host": [host] }], "handle": handle });
+        let routes: Vec<Value> = (0..10_000).map(|number| route(format!("site{number}.test"))).collect();
+        let config = serde_json::json!({ "apps": { "http": { "servers": { "a": { "routes": routes } } } } });
+
+        let source = Source { path: "caddy.json".into(), name: "caddy.json".into(), text: config.to_string() };
+        assert!(Proxy::of(&source) == Some(Proxy::Caddy));
+        assert!(caddy_json(&source, &[]).is_ok_and(|read| read == config));
     }
 }
