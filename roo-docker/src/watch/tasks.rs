@@ -59,7 +59,9 @@ impl Tasks {
         };
         let wanted: Vec<Listed> = wanted.into_iter().filter(|task| services.contains(&task.service)).collect();
         let still = wanted.iter().map(|task| task.id.as_str()).collect::<BTreeSet<_>>();
-        let vanished: Vec<&str> = self.known.keys().map(String::as_str).filter(|id| !still.contains(id)).collect();
+        // The tasks of other services are forgotten. They may well keep running, and a stopping task never comes back.
+        let followed = self.known.iter().filter(|(_, known)| services.contains(&known.service));
+        let vanished: Vec<&str> = followed.map(|(id, _)| id.as_str()).filter(|id| !still.contains(id)).collect();
         let leaving = match &vanished[..] {
             [] => Vec::new(),
             ids => engine.tasks(&Which::Ids(ids)).await?,

@@ -76,6 +76,19 @@ async fn services_that_nobody_leads_to_are_left_alone_until_somebody_does() {
 }
 
 #[tokio::test]
+async fn the_tasks_of_a_service_that_loses_its_route_are_forgotten_and_not_stopping() {
+    let engine = FakeEngine::started(&json!([site("a", "a.example"), service("plain", &json!({}), &json!({}))]));
+    engine.state().tasks =
+        vec![task("t1", "a", "running", "running", "10.0.1.1"), task("t2", "plain", "running", "running", "10.0.1.2")];
+    let mut watched = Watched::new(&engine);
+    watched.watcher.handle.follow(["plain".to_owned()].into());
+    watched.until_tasks(&[("t1", "10.0.1.1", RUNNING), ("t2", "10.0.1.2", RUNNING)]).await;
+
+    watched.watcher.handle.follow(Default::default());
+    watched.until_tasks(&[("t1", "10.0.1.1", RUNNING)]).await;
+}
+
+#[tokio::test]
 async fn tasks_that_can_not_be_read_leave_labels_as_they_are() {
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
     engine.state().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
