@@ -68,8 +68,9 @@ impl Transit {
 
     async fn collect(&self, body: &mut Body, what: &str, bytes_max: usize) -> Result<Bytes, ApiError> {
         let too_large = || {
-            let rounded = if bytes_max >= 1 << 20 { format!(" ({} MiB)", bytes_max >> 20) } else { String::new() };
-            let text = format!("{what} has at most {bytes_max} bytes{rounded}");
+            let in_mib =
+                if bytes_max.is_multiple_of(1 << 20) { format!(" ({} MiB)", bytes_max >> 20) } else { String::new() };
+            let text = format!("{what} has at most {bytes_max} bytes{in_mib}");
             ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", text)
         };
         if body.size_hint().lower() > bytes_max as u64 {
