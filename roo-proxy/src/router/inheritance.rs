@@ -64,12 +64,16 @@ impl Inheritance {
     pub fn opt_out(&self) -> &'static str {
         match self.effect {
             InheritanceEffect::Conflict(_) => {
-                "give it a protection of its own, or set \"auth\": \"none\" (roo.auth=none) if it is public on purpose"
+                "give it a protection of its own, or set \"auth\": \"none\" (roo.auth=none or roo.routes.<name>.auth=none) \
+                 if it is public on purpose"
             }
             _ if self.kept.as_ref().is_none_or(|kept| kept.has("auth")) => {
-                "if it is public on purpose, set \"auth\": \"none\" (roo.auth=none)"
+                "if it is public on purpose, set \"auth\": \"none\" (roo.auth=none or roo.routes.<name>.auth=none)"
             }
-            _ => "if that is not wanted, give it a list of its own, or set no_inherit (roo.no-inherit=true)",
+            _ => {
+                "if that is not wanted, give it a list of its own, or set no_inherit (roo.no-inherit=true or \
+                 roo.routes.<name>.no-inherit=true)"
+            }
         }
     }
 

@@ -130,6 +130,24 @@ fn a_rule_keeps_only_what_it_lacks() {
     assert!(rules.all_warnings().is_empty());
 }
 
+/// On a service whose main route has the password, `roo.auth=none` would close that route.
+#[test]
+fn the_opt_out_has_the_label_of_a_named_route() {
+    let rules = table(
+        &[],
+        &[
+            ("a:https", password(ANN)),
+            ("a:https/api", route(json!({}))),
+            ("b:https", route(json!({"allow_clients": "10.0.0.0/8"}))),
+            ("b:https/api", route(json!({}))),
+        ],
+    );
+    for (rule, setting) in [("a:https/api", "auth=none"), ("b:https/api", "no-inherit=true")] {
+        let opt_out = rules.inheritance(&key(rule)).unwrap().opt_out();
+        assert!(opt_out.contains(&format!("(roo.{setting} or roo.routes.<name>.{setting})")), "{opt_out}");
+    }
+}
+
 #[test]
 fn only_rules_that_take_protected_requests_inherit() {
     let open = route(json!({}));
