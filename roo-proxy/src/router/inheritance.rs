@@ -105,7 +105,11 @@ impl fmt::Display for Inheritance {
             }
             InheritanceEffect::Closed => write!(f, "takes requests from {from}, which is closed and may be protected"),
             InheritanceEffect::Deferred => {
-                write!(f, "lacks the protection of {from} until the cluster reaches feature level 9")
+                write!(
+                    f,
+                    "lacks the protection of {from} until the cluster reaches feature level 9, and also after that if it \
+                     has roo.no-inherit or comes from the labels of Traefik or nginx-proxy"
+                )
             }
         }
     }

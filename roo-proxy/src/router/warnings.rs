@@ -58,7 +58,8 @@ pub(super) fn unshared_weights(rules: &Rules) -> impl Iterator<Item = RuleFindin
     })
 }
 
-const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.auth=none) if it is open on purpose";
+const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.auth=none or \
+                   roo.routes.<name>.auth=none) if it is open on purpose";
 
 fn of_origin(rules: &Rules) -> Vec<RuleFinding> {
     let excluded = if rules.restricts_access { excluded(rules) } else { BTreeSet::new() };
