@@ -161,9 +161,9 @@ def a_host_is_one_row_that_opens_into_its_rules(page):
 
 
 def a_route_page_shows_its_standby_and_sizes_and_its_pause_exempts_an_office(page):
-    NODE.route("office.test:http", {"to": UPSTREAM, "standby": "http://127.0.0.1:3", "max_body_bytes": "50MiB"})
+    NODE.route("office.test:http", {"to": UPSTREAM, "standby": "http://127.0.0.2:3", "max_body_bytes": "50MiB"})
     go(page, "/routes/office.test:http")
-    expect(row(card(page, "Instances"), "127.0.0.1:3")).to_contain_text("Standby")
+    expect(row(card(page, "Instances"), "127.0.0.2:3")).to_contain_text("Standby")
     expect(card(page, "Policies and settings")).to_contain_text("50 MiB")
     expect(card(page, "Requests").locator("header")).to_contain_text("last 1 hour")
 

@@ -125,8 +125,8 @@ async fn the_first_request_to_a_restarted_node_wakes_the_service() -> Result<()>
             is_in_state(&nodes[1], service, "sleeping").await?;
             // A node resolves services by DNS for its first seconds.
             dns.set(vec![address(number)]);
-            drop(nodes.remove(index));
-            nodes.insert(index, starts[index].spawn().await?);
+            nodes[index].process.kill().await?;
+            nodes[index] = starts[index].spawn().await?;
             let swarm = async {
                 scaled_to(&manager, service, &[1]).await?;
                 manager.change(|state| state.tasks.push(task(service, number)));

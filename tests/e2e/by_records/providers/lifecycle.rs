@@ -162,6 +162,13 @@ async fn doctor_names_a_value_that_stays_and_the_next_order_removes_it_again() -
     })
     .await?;
 
+    // Otherwise the end of the first order could answer the request for a renewal.
+    until("the certificate is issued", async || {
+        let certificate = node.api.get(&format!("/roo/v1/certs/{zone}")).await?.json()?;
+        ensure!(certificate["state"] == "ready", "{certificate}");
+        Ok(())
+    })
+    .await?;
     ok(&node, &["cert", "renew", zone]).await?;
     until("the first value is deleted a second time", async || {
         let log = mock.apis.output();
