@@ -1,8 +1,8 @@
 # `docker build -t roo:latest .` compiles Roo inside BUILD_IMAGE and needs no Rust toolchain on the host.
 # `make image` compiles on the host and uses only the last stage.
 
-# Needs Rust 1.95, a C compiler, make, binutils and a CA bundle.
-ARG BUILD_IMAGE=rust:1.95-bookworm
+# Needs Rust 1.100, a C compiler, make, binutils and a CA bundle.
+ARG BUILD_IMAGE=rust:1.100-bookworm
 # Roo brings its own C library. Use a base without glibc, such as busybox:musl, to add a shell for DNS hooks.
 ARG RUNTIME_IMAGE=scratch
 

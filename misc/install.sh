@@ -86,12 +86,9 @@ fi
 # `make pgo` needs the llvm-profdata of rustc's own LLVM version. Without it, the tests leave out the test of that build.
 # Under sudo, rustc is usually not on PATH. The user's next `make pgo` then installs llvm-profdata, which needs no root.
 if [[ $task == pgo || $task == test ]] && has rustc && ! find_llvm_profdata >/dev/null; then
-  if has micromamba; then
-    micromamba create --yes --quiet --prefix "$tools/llvm-tools" --channel conda-forge "$(conda_spec llvm-tools)" >/dev/null || true
-  fi
-  if [ "$task" = pgo ] && ! find_llvm_profdata >/dev/null && ! rustup component add llvm-tools; then
-    echo "cannot install llvm-profdata $(rustc_llvm_version) with micromamba or rustup: put that version on PATH" >&2
-    code=1
+  if ! rustup component add llvm-tools; then
+    echo "cannot install llvm-profdata $(rustc_llvm_version) with rustup: put that version on PATH" >&2
+    [ "$task" != pgo ] || code=1
   fi
 fi
 

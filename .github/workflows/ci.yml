@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 120
     # The tests use Debian 12's packages, and start Docker daemons in network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /tmp --volume /lib/modules:/lib/modules:ro
     steps:
       - uses: actions/checkout@v5

@@ -62,7 +62,7 @@ rustc_llvm_version() {
 find_llvm_profdata() {
   local version program
   version=$(rustc_llvm_version)
-  for program in "$(rustc --print target-libdir)/../bin/llvm-profdata" "$tools/llvm-tools/bin/llvm-profdata" llvm-profdata; do
+  for program in "$(rustc --print target-libdir)/../bin/llvm-profdata" llvm-profdata; do
     if "$program" --version 2>/dev/null | grep -qwF "$version"; then
       command -v "$program"
       return
@@ -77,7 +77,6 @@ conda_spec() {
     actionlint) echo actionlint=1.7.12 ;;
     biome) echo biome=2.4.10 ;;
     mdbook) echo mdbook=0.5.2 ;;
-    llvm-tools) echo "llvm-tools=$(rustc_llvm_version)" ;;
     nginx) echo nginx=1.31 ;;
     typescript) echo typescript=5.9.3 ;;
     *) echo "$1" ;;

@@ -49,7 +49,7 @@ impl fmt::Display for Origin {
 /// The canonical form, if a route can have this host.
 pub(super) fn host(name: &str) -> Option<String> {
     let key: RuleKey = format!("{name}:1:http").parse().ok()?;
-    Some(key.origin.host.to_string()).filter(|_| key.is_root() && name.contains(char::is_alphanumeric))
+    (key.is_root() && name.contains(char::is_alphanumeric)).then(|| key.origin.host.to_string())
 }
 
 /// The host for all names without a route.

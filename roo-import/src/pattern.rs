@@ -364,7 +364,7 @@ pub(super) fn split_lookahead(text: &str) -> Option<(&str, &str, &str)> {
     let (before, rest) = text.split_at(text.find("(?!").filter(|_| !has_alternatives(text))?);
     let (length, ..) = nested(rest).find(|(.., depth)| *depth == 0)?;
     let is_outermost = nested(before).last().is_none_or(|(.., depth)| depth == 0);
-    Some((before, rest.get(3..length)?, rest.get(length + 1..)?)).filter(|_| is_outermost)
+    is_outermost.then_some((before, rest.get(3..length)?, rest.get(length + 1..)?))
 }
 
 /// An expression for this text.

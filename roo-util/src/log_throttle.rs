@@ -39,7 +39,7 @@ impl LogThrottle {
     fn allows_at(&self, now: Duration) -> bool {
         let limit = now.saturating_add(self.interval.saturating_mul(self.burst));
 
-        let counted = self.busy_until.fetch_update(Relaxed, Relaxed, |busy_until| {
+        let counted = self.busy_until.try_update(Relaxed, Relaxed, |busy_until| {
             let end = Duration::from_millis(busy_until).max(now).saturating_add(self.interval);
             u64::try_from(end.as_millis()).ok().filter(|_| end <= limit)
         });

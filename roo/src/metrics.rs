@@ -226,7 +226,7 @@ impl HistogramFn for Buckets {
         place.counts[bucket].fetch_add(1, Ordering::Relaxed);
         let add = |sum| Some((f64::from_bits(sum) + value).to_bits());
         // It always adds.
-        let _ = place.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let _ = place.sum.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 }
 

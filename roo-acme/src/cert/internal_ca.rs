@@ -147,8 +147,9 @@ impl InternalCa {
         let Some(common_name) = subject.strip_prefix("CN=").filter(|_| is_due) else { return Ok(false) };
         let end = not_after.max(now.saturating_add(ROOT_LIFE).unwrap_or(Timestamp::MAX));
         let mut params = root_params(common_name, self.allows_intermediates()?.into());
-        params.not_before = SystemTime::from(not_before.min(now.saturating_sub(BACKDATED).unwrap_or(now))).into();
-        params.not_after = SystemTime::from(end).into();
+        let start = not_before.min(now.saturating_sub(BACKDATED).unwrap_or(now));
+        params.not_before = SystemTime::try_from(start).map_err(|error| unusable(&error))?.into();
+        params.not_after = SystemTime::try_from(end).map_err(|error| unusable(&error))?.into();
         self.root_pem = params.self_signed(&KeyPair::from_pem(&self.key_pem)?)?.pem();
         self.earlier_root_ends.extend((end > not_after).then(|| not_after.as_second()));
         Ok(true)

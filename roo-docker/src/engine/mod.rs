@@ -16,7 +16,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bollard::errors::Error as BollardError;
-use bollard::query_parameters::{EventsOptionsBuilder, InspectNetworkOptionsBuilder, ListTasksOptionsBuilder};
+use bollard::query_parameters::{
+    EventsOptionsBuilder, InspectImageOptions, InspectNetworkOptionsBuilder, ListTasksOptionsBuilder,
+};
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, models};
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
@@ -101,6 +103,8 @@ impl Engine {
             move |request: BollardRequest| {
                 let transport = transport.clone();
                 let path = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
+                // bollard prefixes its own API version, which an older daemon would refuse.
+                let path = path.replacen(&format!("/v{API_DEFAULT_VERSION}/"), "/", 1);
                 async move { transport.send(&path).await.map_err(|error| BollardError::IOError { err: error.into_io() }) }
             }
         };
@@ -261,7 +265,7 @@ impl Engine {
     }
 
     fn inspect_image<'a>(&'a self, image: &'a str) -> Call<'a, models::ImageInspect> {
-        self.bounded("inspect an image", IMAGE_TIMEOUT, self.docker.inspect_image(image))
+        self.bounded("inspect an image", IMAGE_TIMEOUT, self.docker.inspect_image(image, None::<InspectImageOptions>))
     }
 
     fn inspect_network<'a>(&'a self, network: &'a str, is_verbose: bool) -> Call<'a, models::NetworkInspect> {

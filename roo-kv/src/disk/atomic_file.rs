@@ -14,7 +14,7 @@ const HEADER_BYTES: usize = 5;
 
 /// Writes a record in place of what the file held. Returns after it is on stable storage.
 pub(crate) fn write<T: Serialize>(disk: &dyn Disk, path: &Path, version: u8, record: &T) -> io::Result<()> {
-    let body = postcard::to_stdvec(record).map_err(io::Error::other)?;
+    let body = postcard::to_vec(record).map_err(io::Error::other)?;
     let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
     bytes.push(version);
     bytes.extend_from_slice(&crc32fast::hash(&body).to_le_bytes());

@@ -176,7 +176,7 @@ impl<W: Write> RecordWriter<W> {
     pub(crate) fn begin(kind: Kind, mut output: W, header: &impl Serialize) -> io::Result<Self> {
         output.write_all(&[&kind.magic[..], &[kind.version]].concat())?;
         let mut writer = Self { output, pending: Vec::new(), records: 0, crcs: crc32fast::Hasher::new() };
-        writer.block(&postcard::to_stdvec(header).map_err(io::Error::other)?)?;
+        writer.block(&postcard::to_vec(header).map_err(io::Error::other)?)?;
         Ok(writer)
     }
 

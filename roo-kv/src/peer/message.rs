@@ -388,7 +388,8 @@ pub(crate) fn encode_behind<T: Serialize>(mut bytes: Vec<u8>, message: &T) -> io
     // Few are longer, and none of these is moved.
     bytes.reserve(MESSAGE_BYTES_USUAL);
     bytes.push(VERSION);
-    postcard::to_io(message, bytes).map_err(io::Error::other)
+    postcard::to_extend(message, &mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
 }
 
 /// Of a message between peers.

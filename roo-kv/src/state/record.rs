@@ -90,7 +90,8 @@ impl Tree {
 pub(crate) fn encode<T: Serialize>(record: &T) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(ROOM_BYTES);
     bytes.push(VERSION);
-    postcard::to_io(record, bytes).map_err(io::Error::other)
+    postcard::to_extend(record, &mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
 }
 
 /// Decodes a record.

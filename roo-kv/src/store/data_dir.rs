@@ -262,7 +262,7 @@ mod tests {
         let db = dir.path().join("db");
         let log = LogStore::open(Arc::new(RealDisk), &dir.path().join(WAL), Driver::Thread).unwrap();
         // The facts about the state, which are written last, and a page.
-        for part in [b'm', b'd'] {
+        for part in *b"md" {
             let view = View::new(Tree::default(), Meta::default());
             let engine = Sled::open(&db).unwrap();
             let mut persister = Persister::new(Arc::clone(&view), Box::new(engine), Tally::default());

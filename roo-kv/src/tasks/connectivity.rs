@@ -135,7 +135,7 @@ fn serve_reports(node: &Node, state: Arc<Mutex<State>>) {
     let handler = move |voter, _| {
         let mut state = state.lock();
         state.probed_by.insert(voter, Instant::now());
-        let report = postcard::to_stdvec(&state.own);
+        let report = postcard::to_vec(&state.own);
         std::future::ready(report.map(Bytes::from).map_err(|error| error.to_string())).boxed()
     };
     node.topics.insert(TOPIC, Box::new(handler), Handle::current());
@@ -181,6 +181,6 @@ mod tests {
         let reaches = BTreeSet::from([NodeId(1), NodeId(300)]);
         let report = Report { reaches, links: 3, can_lead: true, is_held_down: false };
 
-        assert_eq!(postcard::to_stdvec(&report).expect("plain data"), released);
+        assert_eq!(postcard::to_vec(&report).expect("plain data"), released);
     }
 }

@@ -18,7 +18,7 @@ use crate::types::txn::{Compare, Entry, Expect, Fact, Op, OpResult, Operator, Te
 
 /// The value has these bytes, and they have this value.
 fn is_stored_as<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T, bytes: &str) {
-    let found: String = postcard::to_stdvec(value).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
+    let found: String = postcard::to_vec(value).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(found, bytes, "{value:?}");
     let bytes: Vec<u8> =
         (0..bytes.len()).step_by(2).map(|at| u8::from_str_radix(&bytes[at..at + 2], 16).unwrap()).collect();

@@ -182,8 +182,7 @@ fn checksum(length: u32, kind_and_body: &[u8]) -> u32 {
 }
 
 fn append(bytes: &mut Vec<u8>, value: &impl Serialize) -> io::Result<()> {
-    *bytes = postcard::to_io(value, std::mem::take(bytes)).map_err(io::Error::other)?;
-    Ok(())
+    postcard::to_extend(value, bytes).map_err(io::Error::other)
 }
 
 fn append_entry(bytes: &mut Vec<u8>, entry: &EntryForm) -> io::Result<()> {

@@ -25,9 +25,7 @@ impl Quota {
 
     /// `None` unless `headroom` bytes would remain free.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize, headroom: usize) -> Option<Reservation> {
-        self.free
-            .fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes).filter(|left| *left >= headroom))
-            .ok()?;
+        self.free.try_update(Relaxed, Relaxed, |free| free.checked_sub(bytes).filter(|left| *left >= headroom)).ok()?;
         Some(Reservation { quota: self.clone(), bytes })
     }
 }

@@ -205,7 +205,7 @@ impl Queue {
 
     fn push(&self, mut batch: Vec<Span>) {
         let reserve = |length: usize| Some((length + batch.len()).min(self.capacity));
-        let (Ok(before) | Err(before)) = self.length.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
+        let (Ok(before) | Err(before)) = self.length.try_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
         let room = self.capacity - before;
         self.dropped.increment(batch.len().saturating_sub(room) as u64);
         batch.truncate(room);

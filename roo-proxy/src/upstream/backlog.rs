@@ -123,7 +123,7 @@ impl Backlog {
     /// `Some` if it is the caller's turn to have idle connections closed.
     pub(crate) fn claim_close(&self, now: Duration) -> Option<CloseRequest> {
         let claim = |due| (due <= millis(now)).then(|| millis(now + INTERVAL));
-        self.next_close.fetch_update(Relaxed, Relaxed, claim).ok()?;
+        self.next_close.try_update(Relaxed, Relaxed, claim).ok()?;
 
         self.blocked.store(true, Relaxed);
         Some(CloseRequest(Arc::downgrade(&self.blocked)))

@@ -170,7 +170,7 @@ impl Instance {
             None => self.in_flight.fetch_add(1, Ordering::Relaxed),
             Some(max) => {
                 let add = |count| (count < max as usize).then_some(count + 1);
-                self.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).ok()?
+                self.in_flight.try_update(Ordering::SeqCst, Ordering::SeqCst, add).ok()?
             }
         };
         Some(InFlight::new(self.clone()))
@@ -295,7 +295,7 @@ impl Instance {
     }
 
     fn update_outcomes(&self, update: impl Fn(Outcomes) -> Outcomes) {
-        let _ = self.outcomes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |outcomes| Some(update(outcomes)));
+        let _ = self.outcomes.try_update(Ordering::Relaxed, Ordering::Relaxed, |outcomes| Some(update(outcomes)));
     }
 
     /// It has answered. Whether that brings it back in.

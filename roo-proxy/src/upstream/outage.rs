@@ -59,7 +59,7 @@ impl Upstreams {
 
     /// A later refusal does not extend the outage.
     fn set_deadline(&self, deadline: u64) {
-        let _ = self.outage.deadline.fetch_update(Relaxed, Relaxed, |old| (old <= RESPONDING).then_some(deadline));
+        let _ = self.outage.deadline.try_update(Relaxed, Relaxed, |old| (old <= RESPONDING).then_some(deadline));
     }
 
     /// Records that a request was refused and has no instance left to try.
@@ -89,6 +89,6 @@ impl Upstreams {
     pub(crate) fn try_reconnect(&self, now: Instant) -> bool {
         let now = self.clock(now);
         let claim = |due| (due <= now).then_some(now + CONNECT_INTERVAL_MS);
-        self.outage.connect_at.fetch_update(Relaxed, Relaxed, claim).is_ok()
+        self.outage.connect_at.try_update(Relaxed, Relaxed, claim).is_ok()
     }
 }

@@ -214,6 +214,7 @@ mod tests {
 
     struct Task;
 
+    #[expect(clippy::manual_noop_waker, reason = "the test counts the references to this waker")]
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }

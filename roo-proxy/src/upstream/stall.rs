@@ -149,7 +149,7 @@ impl Upstreams {
     pub(crate) fn claim_check(&self, Instance { progress, .. }: &Instance) -> Option<u64> {
         let now = self.clock(Instant::now());
         let next = |due| (due <= now).then(|| now + (overdue_after(progress.usual.load(Relaxed)) / 8).min(SLOW_MIN));
-        progress.check_at.fetch_update(Relaxed, Relaxed, next).ok().map(|_| now)
+        progress.check_at.try_update(Relaxed, Relaxed, next).ok().map(|_| now)
     }
 
     /// The time until the next probe if the peers have slow requests too, so that one late probe proves little.

@@ -316,7 +316,7 @@ async fn granted(bench: &Bench) -> u32 {
     stream.read_exact(&mut head).await.unwrap();
     let mut settings = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
     stream.read_exact(&mut settings).await.unwrap();
-    let window = settings.chunks_exact(6).find(|setting| setting[..2] == [0, 4]).expect("a window");
+    let window = settings.as_chunks::<6>().0.iter().find(|setting| setting[..2] == [0, 4]).expect("a window");
     u32::from_be_bytes(window[2..].try_into().unwrap())
 }
 

@@ -147,32 +147,33 @@ impl Builder {
         };
 
         let (node, anchor) = match &event {
-            Event::SequenceStart(_, anchor, tag) | Event::MappingStart(_, anchor, tag) => {
-                self.open.push(Open { node: start(tag.as_deref()), anchor: *anchor, children: Vec::new() });
+            Event::SequenceStart { anchor_id, tag, .. } | Event::MappingStart { anchor_id, tag, .. } => {
+                self.open.push(Open { node: start(tag.as_deref()), anchor: *anchor_id, children: Vec::new() });
                 return self.count(NODE_BYTES, 0);
             }
-            Event::Scalar(text, style, anchor, tag) => {
-                let is_plain =
-                    *style == ScalarStyle::Plain && !tag.as_ref().is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
+            Event::Scalar { value: text, style, anchor_id, tag, .. } => {
+                let is_plain = matches!(style, ScalarStyle::Plain { .. })
+                    && !tag.as_ref().is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
                 let node = Node {
                     value: scalar(text, is_plain),
                     expanded_bytes: NODE_BYTES + text.len(),
                     ..start(tag.as_deref())
                 };
                 self.count(node.expanded_bytes, 0)?;
-                (node, *anchor)
+                (node, *anchor_id)
             }
-            Event::Alias(anchor) => {
-                let node = self.anchors.get(anchor).cloned().ok_or("an alias refers to the value that contains it")?;
+            Event::Alias { anchor_id, .. } => {
+                let node =
+                    self.anchors.get(anchor_id).cloned().ok_or("an alias refers to the value that contains it")?;
                 self.count(node.expanded_bytes, node.depth)?;
                 (node, 0)
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let Some(Open { mut node, anchor, children }) = self.open.pop() else { return Ok(()) };
                 node.expanded_bytes += children.iter().map(Node::expanded_bytes).sum::<usize>();
                 node.depth = 1 + children.iter().map(|child| child.depth).max().unwrap_or(0);
                 node.value = match event {
-                    Event::SequenceEnd => Value::List(children.into()),
+                    Event::SequenceEnd { .. } => Value::List(children.into()),
                     _ => Value::Map(Rc::new(mapping(&children)?)),
                 };
                 (node, anchor)

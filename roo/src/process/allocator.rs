@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use tikv_jemalloc_ctl::{Access, AsName, arenas};
+use tikv_jemalloc_ctl::{Access, Error, Name, arenas};
 
 /// jemalloc reads its options from this symbol before `main`; the `MALLOC_CONF` variable overrides them.
 ///
@@ -18,8 +18,16 @@ use tikv_jemalloc_ctl::{Access, AsName, arenas};
 static MALLOC_CONF: &[u8; 147] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000,\
     thp:never,calloc_madvise_threshold:2097152,cache_oblivious:false\0";
 
-/// The decay time of arenas that are created later.
-const DEFAULT_DECAY: &str = "arenas.dirty_decay_ms\0";
+/// Reads or writes the decay time of an arena, or with `None` that of arenas that are created later.
+#[expect(unsafe_code, reason = "tikv-jemalloc-ctl has no typed key for the decay time")]
+fn with_decay<T>(arena: Option<u32>, access: impl FnOnce(Name<'_, isize>) -> Result<T, Error>) -> Option<T> {
+    let key = match arena {
+        Some(arena) => format!("arena.{arena}.dirty_decay_ms\0"),
+        None => "arenas.dirty_decay_ms\0".to_owned(),
+    };
+    // SAFETY: both keys are of type `ssize_t`. Any thread may read and write them, and jemalloc checks the value.
+    unsafe { Name::new(key.as_bytes()) }.and_then(access).ok()
+}
 
 /// How many [`NoDecay`] values exist, and the decay time to restore after the last of them.
 struct Holders {
@@ -36,7 +44,7 @@ impl NoDecay {
     fn new() -> Self {
         let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
         if holders.count == 0 {
-            holders.decay_ms = Access::<isize>::read(DEFAULT_DECAY.name()).ok();
+            holders.decay_ms = with_decay(None, |key| key.read());
             if holders.decay_ms.is_some() {
                 set_decay(0);
             }
@@ -95,10 +103,10 @@ pub(crate) fn purge() {
 }
 
 fn set_decay(decay_ms: isize) {
-    let _ = DEFAULT_DECAY.name().write(decay_ms);
+    with_decay(None, |key| key.write(decay_ms));
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
         // Fails for an arena that no thread has used yet.
-        let _ = format!("arena.{arena}.dirty_decay_ms\0").as_str().name().write(decay_ms);
+        with_decay(Some(arena), |key| key.write(decay_ms));
     }
 }
 
@@ -109,8 +117,7 @@ mod tests {
     // The decay time belongs to the whole process, so a second test would disturb this test.
     #[tokio::test]
     async fn the_decay_time_is_zero_during_startup_and_under_memory_pressure() {
-        let decay_ms =
-            || [DEFAULT_DECAY, "arena.0.dirty_decay_ms\0"].map(|name| Access::<isize>::read(name.name()).ok());
+        let decay_ms = || [None, Some(0)].map(|arena| with_decay(arena, |key| key.read()));
         assert_eq!(without_decay(async { decay_ms() }).await, [Some(0); 2]);
         assert_eq!(decay_ms(), [Some(5000); 2]);
 

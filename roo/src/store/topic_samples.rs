@@ -100,7 +100,7 @@ fn compare(message: &impl Serialize, expected: &Value) -> Result<(), String> {
 /// In postcard, as hexadecimal text.
 fn encode(message: &impl Serialize) -> Result<String, String> {
     let mut text = String::new();
-    for byte in postcard::to_stdvec(message).map_err(|error| error.to_string())? {
+    for byte in postcard::to_vec(message).map_err(|error| error.to_string())? {
         let _ = write!(text, "{byte:02x}");
     }
     Ok(text)

@@ -26,7 +26,8 @@ const NOWHERE: &str = "http://nobody.service.roo";
 
 /// The time so many days from now.
 fn day(days: i64) -> SystemTime {
-    (jiff::Timestamp::now() + jiff::SignedDuration::from_secs(days * DAY)).into()
+    let distance = std::time::Duration::from_secs((days * DAY).unsigned_abs());
+    if days < 0 { SystemTime::now() - distance } else { SystemTime::now() + distance }
 }
 
 fn with_clock(context: &Context, start: Start) -> Result<(Start, shim::Control)> {

@@ -137,7 +137,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
     }
 
     pub(super) async fn send<T: Serialize>(&mut self, message: &T) -> io::Result<()> {
-        let bytes = Zeroizing::new(postcard::to_stdvec(message).map_err(io::Error::other)?);
+        let bytes = Zeroizing::new(postcard::to_vec(message).map_err(io::Error::other)?);
         self.0.send(bytes::Bytes::copy_from_slice(&bytes)).await
     }
 

@@ -18,7 +18,7 @@ impl WaitingWindow {
         BUDGET.with_borrow(|budget| {
             let share = budget.limit() / BUDGET_DIVISOR;
             let add = |taken: usize| Some(taken + bytes).filter(|total| *total <= share);
-            budget.waiting_window_bytes.fetch_update(Relaxed, Relaxed, add).ok()?;
+            budget.waiting_window_bytes.try_update(Relaxed, Relaxed, add).ok()?;
 
             let window = Charge::within_budget(bytes).map(WaitingWindow);
             if window.is_none() {

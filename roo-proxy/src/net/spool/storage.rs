@@ -53,7 +53,7 @@ impl Usage {
     /// Returns whether the limit allows it.
     fn add(&self, purpose: Purpose, more: u64, max: u64) -> bool {
         let add = |count: &AtomicU64, max| {
-            count.fetch_update(Relaxed, Relaxed, |count| count.checked_add(more).filter(|sum| *sum <= max)).is_ok()
+            count.try_update(Relaxed, Relaxed, |count| count.checked_add(more).filter(|sum| *sum <= max)).is_ok()
         };
         if purpose == Purpose::ReadAhead && !add(&self.read_ahead, max / 2) {
             return false;

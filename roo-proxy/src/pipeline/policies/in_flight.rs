@@ -49,7 +49,7 @@ pub(super) struct Permit(Arc<Limit>);
 
 impl InFlight {
     fn try_acquire(&self) -> Option<Permit> {
-        self.0.count.fetch_update(SeqCst, SeqCst, |count| (count < self.0.max).then(|| count + 1)).ok()?;
+        self.0.count.try_update(SeqCst, SeqCst, |count| (count < self.0.max).then(|| count + 1)).ok()?;
         Some(Permit(self.0.clone()))
     }
 }

@@ -48,7 +48,7 @@ impl Clock {
 
     fn spell(&self, seconds: u64) -> String {
         let second = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-        let time = second.unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(TimeZone::UTC);
+        let time = second.unwrap_or(Timestamp::UNIX_EPOCH).to_zoned_datetime(TimeZone::UTC);
         let pattern = match self.format {
             AccessFormat::Json => "%Y-%m-%dT%H:%M:%S",
             AccessFormat::Combined | AccessFormat::VhostCombined => "%d/%b/%Y:%H:%M:%S +0000",

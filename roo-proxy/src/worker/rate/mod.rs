@@ -97,7 +97,7 @@ impl Limiter {
         let slot = self.table.slot(key, now);
         let latest = now + tolerance;
         let advance = |time: u64| Some(time.max(now) + interval).filter(|next| *next <= latest);
-        if let Err(time) = slot.time.fetch_update(SeqCst, SeqCst, advance) {
+        if let Err(time) = slot.time.try_update(SeqCst, SeqCst, advance) {
             return Err(Duration::from_nanos(time.max(now) + interval - latest));
         }
         if self.is_reported {
@@ -113,7 +113,7 @@ impl Limiter {
     fn charge_at(&self, key: u64, requests: u32, now: u64) {
         let cost = self.rate.interval.saturating_mul(u64::from(requests));
         let advance = |time: u64| Some(time.max(now).saturating_add(cost).min(NANOS_MAX));
-        let _ = self.table.slot(key, now).time.fetch_update(SeqCst, SeqCst, advance);
+        let _ = self.table.slot(key, now).time.try_update(SeqCst, SeqCst, advance);
     }
 
     /// Forgets the requests of `key`.

@@ -68,7 +68,7 @@ async fn a_hold_ends_at_its_deadline_however_often_the_route_is_edited() {
     let bench = Bench::start();
     bench.only_routes(&[("shop.test:http", paused(0))]);
     let edit = async {
-        for edit in 1.. {
+        for edit in 1..=u16::MAX.into() {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             bench.only_routes(&[("shop.test:http", paused(edit))]);
         }

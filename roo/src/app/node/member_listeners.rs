@@ -111,7 +111,7 @@ impl Filter {
     fn message(&self) -> Bytes {
         let listeners = Listeners { bound: self.own.clone(), interfaces: interfaces() };
         // Addresses cannot fail to serialize.
-        postcard::to_stdvec(&listeners).unwrap_or_default().into()
+        postcard::to_vec(&listeners).unwrap_or_default().into()
     }
 
     fn receive(&self, from: NodeId, message: &[u8]) -> Result<(), String> {

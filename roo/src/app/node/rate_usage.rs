@@ -43,7 +43,7 @@ async fn send(store: Store, message: Bytes) {
 fn encode(usage: &[RateUsage]) -> Vec<Vec<u8>> {
     let mut messages: Vec<Vec<u8>> = Vec::new();
     // Plain numbers and strings cannot fail to serialize.
-    for part in usage.iter().filter_map(|usage| postcard::to_stdvec(usage).ok()) {
+    for part in usage.iter().filter_map(|usage| postcard::to_vec(usage).ok()) {
         match messages.last_mut() {
             Some(message) if message.len() + part.len() <= CALL_BYTES_MAX => message.extend(part),
             _ => messages.push(part),

@@ -103,7 +103,7 @@ impl Poller {
         let mut ops = Vec::new();
         for (number, chunk) in chunks {
             let key = keys::ban(BanCause::CrowdSec.as_str(), number);
-            let value = postcard::to_stdvec(chunk).map_err(|error| error.to_string())?.into();
+            let value = postcard::to_vec(chunk).map_err(|error| error.to_string())?.into();
             ops.push(if chunk.is_empty() { Op::Delete { key } } else { Op::Put { key, value, lease: None } });
         }
         match self.locks.write(&self.lock, [], ops).await.map_err(|error| error.to_string())? {

@@ -97,7 +97,7 @@ impl Fetcher {
         let networks = parsed.map_err(UpdateError::invalid)?;
         let stored: Stored = networks.iter().map(|network| (network.addr(), network.prefix_len())).collect();
         let (key, value) =
-            (keys::address_list(&id(&self.url)), postcard::to_stdvec(&stored).map_err(|error| error.to_string())?);
+            (keys::address_list(&id(&self.url)), postcard::to_vec(&stored).map_err(|error| error.to_string())?);
         let former = self.store.get(&key, ReadLevel::Stale).await.map_err(|error| error.to_string())?;
         if former.is_none_or(|former| former.value != value) {
             let put = Op::Put { key, value: value.into(), lease: None };

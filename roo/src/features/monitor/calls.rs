@@ -87,7 +87,7 @@ impl Format {
     fn encode(self, message: &impl Serialize) -> Result<Bytes, String> {
         match self {
             Self::Json => serde_json::to_vec(message).map(Bytes::from).map_err(|error| error.to_string()),
-            Self::Postcard => postcard::to_stdvec(message).map(Bytes::from).map_err(|error| error.to_string()),
+            Self::Postcard => postcard::to_vec(message).map(Bytes::from).map_err(|error| error.to_string()),
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct Reload {
 
 impl Reload {
     pub(crate) async fn finish(mut self, outcome: Outcome) {
-        let message = postcard::to_stdvec(&outcome).unwrap_or_default();
+        let message = postcard::to_vec(&outcome).unwrap_or_default();
         // systemd may have ended the command.
         let _ = self.command.write_all(&message).await;
     }
@@ -66,7 +66,7 @@ fn request(node: Pid) -> io::Result<Outcome> {
     }
 
     let environment: Environment = std::env::vars_os().collect();
-    stream.write_all(&postcard::to_stdvec(&environment).map_err(io::Error::other)?)?;
+    stream.write_all(&postcard::to_vec(&environment).map_err(io::Error::other)?)?;
     stream.shutdown(Shutdown::Write)?;
 
     let mut response = Vec::new();

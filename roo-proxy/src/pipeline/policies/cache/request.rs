@@ -320,7 +320,7 @@ pub(super) fn base_key(
             _ => false,
         };
         if is_keyed && !context.edits.headers.removes(field.name) {
-            key.extend(field.name.iter().map(u8::to_ascii_lowercase).chain([b':']));
+            key.extend(field.name.iter().map(u8::to_ascii_lowercase).chain(*b":"));
             let is_forwarded = field.name.eq_ignore_ascii_case(b"forwarded");
             for pair in field.value.split_inclusive(|byte| is_forwarded && b",;".contains(byte)) {
                 let separator = &pair[pair.len() - usize::from(pair.ends_with(b",") || pair.ends_with(b";"))..];

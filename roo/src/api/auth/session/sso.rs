@@ -56,9 +56,13 @@ pub(crate) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
         subject: text("x-forwarded-user")?,
         email: text("x-forwarded-email"),
         is_admin: is_in(&login.admin_groups),
-        seen: clock::now().into(),
+        seen: system_time(),
     };
     user.rights(api).map(|rights| Rights { session: Some(Arc::new(Session::of_user(user))), ..rights })
+}
+
+fn system_time() -> SystemTime {
+    SystemTime::UNIX_EPOCH + clock::since_epoch()
 }
 
 impl User {
@@ -66,9 +70,7 @@ impl User {
     pub(crate) fn rights(&self, api: &Api) -> Option<Rights> {
         let is_revoked =
             api.sessions.control.is_user_revoked(&self.issuer, &self.subject, self.email.as_deref(), self.seen);
-        if is_revoked
-            || SystemTime::from(clock::now()).duration_since(self.seen).is_ok_and(|elapsed| elapsed > REQUEST_LIFETIME)
-        {
+        if is_revoked || system_time().duration_since(self.seen).is_ok_and(|elapsed| elapsed > REQUEST_LIFETIME) {
             return None;
         }
         // Neither form can be the name of a token.

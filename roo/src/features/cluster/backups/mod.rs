@@ -95,7 +95,7 @@ impl Backups {
         });
         let weak = Arc::downgrade(&backups);
         context.store.serve_calls(TOPIC, move |_, _: Bytes| {
-            let status = weak.upgrade().and_then(|backups| postcard::to_stdvec(&backups.status()).ok());
+            let status = weak.upgrade().and_then(|backups| postcard::to_vec(&backups.status()).ok());
             std::future::ready(status.map(Bytes::from).ok_or_else(|| "the node is stopping".to_owned()))
         });
         let (own, problems, stopping) = (backups.clone(), context.problems.clone(), context.stopping.clone());

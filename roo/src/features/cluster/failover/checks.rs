@@ -48,7 +48,7 @@ pub(super) fn serve(failover: &Arc<Failover>) {
             }
             let addresses: HashSet<SocketAddr> = failover.config.names.iter().flat_map(|name| name.1.clone()).collect();
             let checks: Vec<Check> = join_all(addresses.into_iter().map(check)).await.into_iter().flatten().collect();
-            postcard::to_stdvec(&checks).map(Bytes::from).map_err(|error| error.to_string())
+            postcard::to_vec(&checks).map(Bytes::from).map_err(|error| error.to_string())
         }
     });
 }

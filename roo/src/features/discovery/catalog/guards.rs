@@ -57,7 +57,7 @@ pub(super) fn serve(
             let rules = newer.chain(overrides.iter().filter_map(|(key, rule)| Some((key, rule.as_ref()?))));
             let guards = rules.filter(|(_, rule)| is_of_service(rule) && rule.is_protected());
             let guards: Vec<_> = guards.map(|(key, rule)| (key.as_str(), rule.to_json())).collect();
-            postcard::to_stdvec(&guards).map(Bytes::from).map_err(|error| error.to_string())
+            postcard::to_vec(&guards).map(Bytes::from).map_err(|error| error.to_string())
         }
     });
 }
@@ -101,7 +101,7 @@ fn latest_revision(routes: &Routes) -> Option<Revision> {
 
 /// `None` if no manager responds.
 async fn poll(store: &Store, revision: u64) -> Option<Guards> {
-    let responses = store.call_others(TOPIC, postcard::to_stdvec(&revision).ok()?.into(), CALL_TIMEOUT).await;
+    let responses = store.call_others(TOPIC, postcard::to_vec(&revision).ok()?.into(), CALL_TIMEOUT).await;
     let lists = responses.into_iter().filter_map(|(_, response)| postcard::from_bytes(&response.ok()?).ok());
     let list = lists.reduce(|all: Vec<(String, String)>, more| [all, more].concat())?;
     let parse = |(key, json): (String, String)| {

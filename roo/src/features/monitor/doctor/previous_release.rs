@@ -89,7 +89,7 @@ mod tests {
         let sample = &serde_json::from_str::<Value>(samples).unwrap()["responses"][0]["json"];
         let sent = Report::deserialize(sample).unwrap();
 
-        let bytes = postcard::to_stdvec(&PostcardReport::from(sent)).unwrap();
+        let bytes = postcard::to_vec(&PostcardReport::from(sent)).unwrap();
         let received = Report::from(postcard::from_bytes::<PostcardReport>(&bytes).unwrap());
 
         let mut expected = sample.clone();

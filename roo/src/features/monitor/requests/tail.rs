@@ -102,7 +102,7 @@ impl Monitor {
         let rows = batch.requests.into_iter().map(|view| row(view, &node, request.has_query));
         let requests: Vec<LiveRequest> = rows
             .take_while(|row| {
-                bytes += postcard::to_stdvec(row).map_or(0, |encoded| encoded.len());
+                bytes += postcard::to_vec(row).map_or(0, |encoded| encoded.len());
                 bytes <= ANSWER_BYTES_MAX
             })
             .collect();

@@ -272,7 +272,7 @@ impl Monitor {
         let mut bytes = 0;
         for (rule, mut seen) in rules {
             seen.instance_error.take_if(|_| bytes > ERROR_BYTES_MAX);
-            bytes += postcard::experimental::serialized_size(&(&rule, &seen.recent, &seen)).unwrap_or_default();
+            bytes += postcard::serialized_size(&(&rule, &seen.recent, &seen)).unwrap_or_default();
             facts.rules.extend((bytes <= RULE_BYTES_MAX).then_some((rule, seen)));
         }
         facts

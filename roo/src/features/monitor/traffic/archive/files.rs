@@ -65,7 +65,7 @@ impl Files {
         interval.add(figures.clone());
         let unfinished = self.0.join("unfinished");
         let mut file = File::create(&unfinished)?;
-        file.write_all(&interval.encode().map_err(io::Error::other)?)?;
+        file.write_all(&interval.encode()?)?;
         file.sync_data()?;
         fs::rename(unfinished, self.path(resolution, time))?;
         if stored.is_empty() { self.expire(resolution, time) } else { Ok(()) }

@@ -42,8 +42,8 @@ impl<'a> Interval<'a> {
         (u32::from_le_bytes(*checksum) == crc32fast::hash(content)).then(|| postcard::from_bytes(content).ok())?
     }
 
-    pub(super) fn encode(&self) -> postcard::Result<Vec<u8>> {
-        let content = postcard::to_stdvec(self)?;
+    pub(super) fn encode(&self) -> std::io::Result<Vec<u8>> {
+        let content = postcard::to_vec(self).map_err(std::io::Error::other)?;
         Ok([MAGIC, &crc32fast::hash(&content).to_le_bytes(), &content].concat())
     }
 
@@ -72,7 +72,7 @@ pub(super) fn keep_busiest(rows: &mut Vec<Row<'_>>) -> bool {
     rows.sort_by_cached_key(|row| Reverse(row.totals.requests()));
     let mut bytes = 0;
     rows.retain(|row| {
-        let size = postcard::serialize_with_flavor(row, postcard::ser_flavors::Size::default());
+        let size = postcard::serialized_size(row);
         bytes += size.unwrap_or(ROUTES_BYTES_MAX);
         bytes <= ROUTES_BYTES_MAX
     });
