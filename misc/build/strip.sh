@@ -3,4 +3,4 @@
 # Function names stay, because CPU and heap profiles need them. Those of drop glue go: they spell out whole types.
 set -euo pipefail
 exec objcopy --strip-debug --wildcard --strip-symbol='GCC_except_table*' --strip-symbol='anon.*' --strip-symbol='*__CALLSITE*' \
-  --strip-symbol='_ZN4core3ptr*drop_in_place*' "$@"
+  --strip-symbol='_RINvNtC*_4core3ptr9drop_glue*' "$@"

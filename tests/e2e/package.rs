@@ -46,6 +46,11 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     ] {
         ensure!(std::fs::metadata(root.join("usr/share").join(file)).context(file)?.len() > 0, "{file} is empty");
     }
+    // A new compiler can rename these functions. Then misc/build/strip.sh would keep 7 MB of their names.
+    let count_drop_glue = r#"nm --no-sort "$0" | grep --count -E '^\S+ \S \S{0,24}4core3ptr[0-9]+drop_' || true"#;
+    let count = succeed(Command::new("sh").args(["-c", count_drop_glue]).arg(root.join("usr/bin/roo"))).await?;
+    ensure!(count == "0\n", "the binary has {count} symbols of drop glue");
+
     let unit_file = root.join("lib/systemd/system/roo.service");
     // The exposure is 0 to 100; a unit without hardening has 96.
     succeed(Command::new("systemd-analyze").args(["security", "--offline=true", "--threshold=20"]).arg(&unit_file))
