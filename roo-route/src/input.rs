@@ -231,8 +231,11 @@ impl<'a> Input<'a> {
 
 /// Whether a header controls framing or the connection, so that only Roo may set it.
 pub fn is_reserved(name: &HeaderName) -> bool {
+    let name = name.as_str();
     // Some servers read `content_length` as `Content-Length`.
-    let dashed = name.as_str().replace(|sign: char| !sign.is_ascii_alphanumeric(), "-");
-    matches!(dashed.as_str(), "content-length" | "transfer-encoding")
-        || matches!(name.as_str(), "connection" | "expect" | "keep-alive" | "proxy-connection" | "te" | "upgrade")
+    let dashed = || name.bytes().map(|byte| if byte.is_ascii_alphanumeric() { byte } else { b'-' });
+    let reads_as = |framing: &str| name.len() == framing.len() && dashed().eq(framing.bytes());
+    reads_as("content-length")
+        || reads_as("transfer-encoding")
+        || matches!(name, "connection" | "expect" | "keep-alive" | "proxy-connection" | "te" | "upgrade")
 }

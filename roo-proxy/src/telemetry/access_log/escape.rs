@@ -27,7 +27,8 @@ pub(super) fn escaped(out: &mut Vec<u8>, text: &[u8], format: AccessFormat) {
 }
 
 fn is_plain(byte: u8) -> bool {
-    matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\'
+    // With `&&`, the compiler does not vectorise the check of a whole text.
+    matches!(byte, b' '..=b'~') & (byte != b'"') & (byte != b'\\')
 }
 
 /// A letter within a JSON string (RFC 8259 §7).
