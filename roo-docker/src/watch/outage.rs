@@ -68,6 +68,14 @@ impl Outages {
         self.since.retain(|id, _| idle.contains(id));
         self.read_history(engine, idle.difference(context.off).cloned().collect(), context.refresh).await;
 
+        // After a reboot, every service may be idle. Reversed, so that a service keeps its first problem.
+        let unreachable: BTreeMap<&str, &Problem> =
+            context.unreachable.iter().rev().map(|problem| (problem.service.as_str(), problem)).collect();
+        let mut histories = BTreeMap::<&str, Vec<&Listed>>::new();
+        for task in &self.history {
+            histories.entry(&task.service).or_default().push(task);
+        }
+
         let mut exited = BTreeSet::new();
         let undecided_since = std::mem::take(&mut self.undecided_since);
         for service in services.iter_mut().filter(|service| idle.contains(&service.id)) {
@@ -76,12 +84,11 @@ impl Outages {
             // After a reboot all services lack tasks for a while; the first to start must not take over a host.
             service.is_down = is_off || since.elapsed() >= DOWN_AFTER;
 
-            let unreachable = context.unreachable.iter().find(|problem| problem.service == service.name);
-            service.outage = match unreachable {
+            service.outage = match unreachable.get(service.name.as_str()) {
                 _ if is_off => Some(no_replicas(&service.name)),
                 Some(problem) => Some(Outage::unreachable(problem)),
                 None => {
-                    let tasks: Vec<&Listed> = self.history.iter().filter(|task| task.service == service.id).collect();
+                    let tasks = histories.remove(service.id.as_str()).unwrap_or_default();
                     let is_updating = context.updating.contains(&service.id);
                     let is_coming = is_coming(&tasks, is_updating, !service.tasks.is_empty()).unwrap_or_else(|| {
                         let since = undecided_since.get(&service.id).copied().unwrap_or_else(Instant::now);
