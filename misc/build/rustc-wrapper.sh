@@ -4,10 +4,7 @@
 # rustc's allocator returns freed memory sooner.
 export MALLOC_CONF=narenas:1,dirty_decay_ms:1000,background_thread:true
 
-# The package `roo` has a library and a binary, and a profile can only give both the same options.
 case ${CARGO_CRATE_NAME:-}:${CARGO_BIN_NAME:-}:$* in
-  # The library has the API and the CLI. The binary must stay at level 3, since LTO runs at its level for all crates.
-  roo::*opt-level=3*) set -- "$@" -Copt-level=s ;;
   # Many copies of generic functions compile to the same code. lld can keep one of them, but GNU ld, which links for other
   # targets and without rustup's lld, cannot.
   roo:roo:*opt-level=3*)
