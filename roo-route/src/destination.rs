@@ -37,7 +37,7 @@ pub enum DestinationHost {
     /// A name, lower case, with its trailing dot if it was written with one.
     Name(Arc<str>),
     /// The service of this name, written with [`SERVICE_SUFFIX`]: looked up in the
-    /// [`ServiceTable`](crate::ServiceTable), never in the DNS.
+    /// table of services, never in the DNS.
     Service(Arc<str>),
     /// The absolute path of a socket on this machine.
     Unix(Arc<str>),

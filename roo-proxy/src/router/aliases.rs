@@ -29,7 +29,7 @@ impl RouteTable {
         self.host(host).is_some() || self.streams.has_host(host)
     }
 
-    /// Whether the rule of `host` that has `domains.ask` is [scoped](roo_route::Route::is_scoped).
+    /// Whether the rule of `host` that has `domains.ask` is [scoped](roo_route::Route::scoped).
     pub fn is_asking_scoped(&self, host: &HostPattern) -> bool {
         self.asking_entry(host).is_some_and(|entry| *entry.route.scoped)
     }

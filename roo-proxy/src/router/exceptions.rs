@@ -111,7 +111,7 @@ impl RouteTable {
         all.flat_map(|own| &own.items).collect()
     }
 
-    /// As [`RouteTable::document`], for the requests of one of the [exceptions](RouteTable::exceptions) of this or another
+    /// The route as it is served for the requests of one of the [exceptions](RouteTable::exceptions) of this or another
     /// table.
     pub fn document_for(&self, key: &RuleKey, item: &Exception) -> Option<&Route> {
         let entry = self.entry(key)?;
