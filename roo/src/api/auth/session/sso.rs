@@ -61,6 +61,7 @@ pub(crate) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
     user.rights(api).map(|rights| Rights { session: Some(Arc::new(Session::of_user(user))), ..rights })
 }
 
+/// The cluster's time, which may differ from this machine's.
 fn system_time() -> SystemTime {
     SystemTime::UNIX_EPOCH + clock::since_epoch()
 }
