@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::tree::{LARGE_BYTES_MIN, Tree};
+use super::tree::Tree;
 use crate::types::id::Revision;
 use crate::types::log::{LogIdForm, StoredMembershipForm};
 use crate::types::txn::Entry;
@@ -15,6 +15,9 @@ const VERSION: u8 = 1;
 
 /// Room for most records. They are copied to where they stay, so this is soon given back.
 const ROOM_BYTES: usize = 512;
+
+/// Readers and watchers share a value of this size with the state. A smaller one is cheaper to copy.
+const SHARED_BYTES_MIN: usize = 256;
 
 /// Facts about the whole state, written with every batch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -56,9 +59,9 @@ impl Tree {
         self.get(key).map(decode).transpose()
     }
 
-    /// Decodes the entry in `record`, which is stored under `key`. A large value shares the record's memory.
+    /// Decodes the entry in `record`, which is stored under `key`. All but a small value share the record's memory.
     pub(super) fn decode_entry(&self, key: &[u8], record: &[u8]) -> io::Result<Entry> {
-        let Some(shared) = (record.len() >= LARGE_BYTES_MIN).then(|| self.get_shared(key)).flatten() else {
+        let Some(shared) = (record.len() >= SHARED_BYTES_MIN).then(|| self.get_shared(key)).flatten() else {
             return decode(record);
         };
         let record = Bytes::from_owner(shared.clone());
@@ -67,11 +70,11 @@ impl Tree {
         Ok(Entry { value: record.slice_ref(value), create_revision, mod_revision, version, lease })
     }
 
-    /// Writes an entry. Returns it with a large value in the record's memory, so that watchers hold no second copy.
+    /// Writes an entry. Returns it as [`decode_entry`](Self::decode_entry) would, so that watchers hold no second copy.
     pub(super) fn write_entry(&mut self, key: &[u8], entry: Entry) -> io::Result<Entry> {
         let record = encode(&entry)?;
         self.insert(key, &record);
-        if record.len() < LARGE_BYTES_MIN { Ok(entry) } else { self.decode_entry(key, &record) }
+        if record.len() < SHARED_BYTES_MIN { Ok(entry) } else { self.decode_entry(key, &record) }
     }
 
     /// Writes a record.
@@ -115,8 +118,8 @@ mod tests {
     use crate::types::id::LeaseId;
 
     #[test]
-    fn readers_share_a_large_value() {
-        let value = Bytes::from(vec![7; LARGE_BYTES_MIN]);
+    fn readers_share_all_but_a_small_value() {
+        let value = Bytes::from(vec![7; SHARED_BYTES_MIN]);
         let given = Entry {
             value,
             create_revision: Revision(1),
@@ -130,6 +133,6 @@ mod tests {
             assert!(read == given && read.value.as_ptr() == written.value.as_ptr());
         }
         records.remove(&entry_key("a"));
-        assert_eq!(records.large_bytes(), 0);
+        assert_eq!(records.bytes(), 0);
     }
 }

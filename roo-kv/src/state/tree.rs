@@ -20,7 +20,7 @@ const SPARSE: usize = WIDTH / 4;
 const JOINED_MAX: usize = WIDTH * 3 / 4;
 
 /// A value of this size or more is large.
-pub(super) const LARGE_BYTES_MIN: usize = 8 << 10;
+const LARGE_BYTES_MIN: usize = 8 << 10;
 
 /// An ordered map of bytes. Cloning costs nothing and copies nothing.
 #[derive(Clone, Debug, Default)]

@@ -90,8 +90,8 @@ impl MemoryPressure {
 
 /// Runs `work` while freed pages go back to the kernel at once.
 ///
-/// For startup, whose large temporary buffers would otherwise add to the peak, or be reused for zeroed tables that are
-/// never read and so stay resident.
+/// For startup and for large writes, whose temporary buffers would otherwise add to the peak, or be reused for zeroed tables
+/// that are never read and so stay resident.
 pub(crate) async fn without_decay<T>(work: impl Future<Output = T>) -> T {
     let _no_decay = NoDecay::new();
     work.await

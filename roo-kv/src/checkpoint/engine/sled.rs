@@ -23,6 +23,10 @@ const CACHE_BYTES: u64 = 8 << 20;
 /// that empties the cache. So `release_cache` closes the database once this many bytes were read or written.
 const RELEASE_AFTER_BYTES: usize = 2 << 20;
 
+/// Under load nobody calls `release_cache`, and sled would keep every page that it writes. So a write closes the database
+/// from this many bytes on.
+const CACHED_BYTES_MAX: usize = 4 << 20;
+
 /// How long an open waits for the lock: a database that was dropped gives it up when its last thread has ended.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
@@ -106,6 +110,10 @@ impl Engine for Sled {
     }
 
     fn write(&mut self, batch: &Batch<'_>) -> io::Result<()> {
+        if self.cached_bytes.get() >= CACHED_BYTES_MAX {
+            self.release_cache()?;
+        }
+
         let mut changes = sled::Batch::default();
         for (key, value) in batch {
             *self.cached_bytes.get_mut() += value.map_or(0, <[u8]>::len);
@@ -147,6 +155,17 @@ impl Engine for Sled {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn continuous_writes_keep_the_cache_bounded() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut engine = Sled::open(dir.path()).unwrap();
+        let value = vec![7; CACHED_BYTES_MAX / 2];
+        for key in [b"a", b"b", b"c"] {
+            engine.write(&vec![(key, Some(&value))]).unwrap();
+        }
+        assert_eq!(engine.cached_bytes.get(), value.len());
+    }
 
     #[test]
     fn a_database_that_was_closed_to_release_its_cache_opens_again_with_its_content() {

@@ -18,6 +18,7 @@ use crate::features::sites::{SiteError, SiteStore};
 use crate::input::json;
 use crate::model::{DONE, Done, ErrorDetails};
 use crate::opaque::Opaque;
+use crate::process::allocator;
 use crate::store::keys;
 
 /// The most routes that an error message names.
@@ -81,10 +82,14 @@ async fn publish(
     let Path(name) = path?;
     let name = writable(&rights, &name)?;
     let Query(query) = query?;
-    let manifest: Manifest = json::parse_large(&body, MANIFEST_VALUES_MAX)
-        .map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
-    api.check_put(keys::SITE_PREFIX)?;
-    let published = api.sites.publish(&name, &manifest, rights.name(), !query.discard_previous).await?;
+    // Several threads parse the manifest in turn, and the allocator would keep the freed pages of each.
+    let published = allocator::without_decay(async {
+        let manifest: Manifest = json::parse_large(&body, MANIFEST_VALUES_MAX)
+            .map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
+        api.check_put(keys::SITE_PREFIX)?;
+        Ok::<_, ApiError>(api.sites.publish(&name, &manifest, rights.name(), !query.discard_previous).await?)
+    })
+    .await?;
     Ok((if published.missing.is_empty() { StatusCode::OK } else { StatusCode::ACCEPTED }, Json(published)))
 }
 
