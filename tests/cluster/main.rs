@@ -226,7 +226,7 @@ async fn nodes_that_come_one_by_one_join_and_are_promoted() {
     let mut stores = Vec::new();
     for (place, listener) in places.iter().zip(listeners) {
         // A connection to a listener that nobody serves would hang, as it does on a machine that is down.
-        let store = place.start(listener, list(&addresses)).await;
+        let store = Store::start(Config { expect: 3, ..place.config(listener, list(&addresses)) }).await.unwrap();
         if !stores.is_empty() {
             ready(&store).await;
             put(&store, &format!("k{}", stores.len()), "v").await;

@@ -23,7 +23,7 @@ fn binary() -> Result<String> {
 #[ignore = "needs an arm64 binary in ROO_ARM64_BIN; `make soak PARTS=arm64` builds it"]
 async fn an_arm64_node_joins_a_cluster_serves_https_and_leads() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("content").await?);
-    let starts = Cluster::plan(&context, 3, &[])?;
+    let starts = Cluster::plan(&context, 3, &["--expect", "3"])?;
     let mut nodes = vec![starts[0].spawn().await?, starts[1].spawn().await?];
     nodes[0].ready().await?;
     nodes[0].route("shop.test:https", &upstream.url()).await?;

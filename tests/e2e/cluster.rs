@@ -35,10 +35,30 @@ async fn a_node_that_is_gone_is_dialed_now_and_then() -> Result<()> {
 }
 
 #[tokio::test]
+async fn new_nodes_wait_for_every_listed_peer() -> Result<()> {
+    let context = Context::new();
+    let starts = Cluster::plan(&context, 3, &[])?;
+    let mut nodes = vec![starts[0].spawn().await?, starts[1].spawn().await?];
+    for node in &nodes {
+        until("two of three wait for the third", async || {
+            let status = node.api.status().await?;
+            assert_eq!(status["state"], "forming", "{status}");
+            let wait = status["waiting_for"].as_str().unwrap_or_default();
+            ensure!(wait.starts_with("more nodes: 2 of 3 respond, 3 are needed"), "{status}");
+            Ok(())
+        })
+        .await?;
+    }
+
+    nodes.push(starts[2].spawn().await?);
+    formed(&nodes).await
+}
+
+#[tokio::test]
 async fn one_after_the_other_in_any_order() -> Result<()> {
     for order in [[2, 0, 1], [1, 2, 0]] {
         let context = Context::new();
-        let starts = Cluster::plan(&context, 3, &[])?;
+        let starts = Cluster::plan(&context, 3, &["--expect", "3"])?;
         let mut nodes = Vec::new();
         nodes.push(starts[order[0]].spawn().await?);
         // The first alone must not become a cluster, however long it waits: the others might become another.

@@ -159,7 +159,8 @@ impl Host {
             peers,
             orchestrator: None,
             start_delay: START_DELAY,
-            clearance: Clearance::Free { expect: 0 },
+            // With an expectation a majority bootstraps, which leaves more room for races than waiting for all.
+            clearance: Clearance::Free { expect: 1 },
             level: crate::FEATURE_LEVEL,
             raft: raft_config(),
             tracker: TaskTracker::new(),

@@ -31,7 +31,7 @@ pub struct Config {
     /// is believed; four times as long if it names this node alone. Zero is allowed.
     pub start_delay: Duration,
     /// How many nodes found the cluster together, where [`peers`](Self::peers) may show fewer: fewer than a majority of
-    /// them never found one. Zero: as many as it shows. To be the same for all nodes.
+    /// them never found one. Zero: all that it shows must respond. To be the same for all nodes.
     pub expect: usize,
     /// A member that is silent for this long is removed when the others can do without it. Zero: never. Below five
     /// seconds it has no effect, as a node counts as silent only after these.

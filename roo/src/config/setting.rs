@@ -285,7 +285,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CLUSTER.setting("advertise", "ADDR", "Raft address that the other nodes connect to")
         .text().if_unset("detected"),
     CLUSTER.setting("expect", "N", "Expected number of nodes; bootstrap waits for a majority of them")
-        .if_unset("as many as --peers or --dns finds"),
+        .if_unset("bootstrap waits for all that --peers or --dns lists"),
     CLUSTER.setting("start-delay", "TIME", "How long the set of nodes must be stable before bootstrap; four times as long if DNS returns only this node")
         .original(&["Cluster", "StartDelaySeconds"]).default("3s").see("../internals/cluster-bootstrap.md"),
     CLUSTER.setting("dead-after", "TIME", "Remove a node that has been unreachable this long (5s or more), if quorum is kept; 0 never removes it")

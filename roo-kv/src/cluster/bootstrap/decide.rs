@@ -43,6 +43,9 @@ pub(crate) struct Survey {
     pub(crate) other_secret: Vec<String>,
     /// How many nodes there are meant to be, this one included: see [`size_meant`]. Too high is safe, too low is not.
     pub(crate) size: usize,
+    /// The size was given by `--expect` or by an orchestrator, so a majority of it may begin. Otherwise every peer must
+    /// respond: a silent one may be a member of an existing cluster.
+    pub(crate) is_size_given: bool,
     /// Who the others are has stayed the same for as long as [`stability_needed`] says.
     pub(crate) settled: bool,
     /// The lowest of those that answer founds; else any of them that may, since who may is not known of the others.
@@ -127,8 +130,9 @@ fn pristine(own: NodeId, survey: &Survey) -> Decision {
         return wait_for_others("another node, which is bootstrapping the cluster");
     }
     let present = survey.seen.len() + 1;
-    if present < survey.majority() {
-        let (size, needed) = (survey.size, survey.majority());
+    let size = survey.size;
+    let needed = if survey.is_size_given { survey.majority() } else { size };
+    if present < needed {
         let missing = survey.describe_missing();
         return Decision::Wait(Wait::new(
             format!("more nodes: {present} of {size} respond, {needed} are needed to bootstrap a cluster{missing}"),
@@ -213,7 +217,7 @@ mod tests {
             .iter()
             .map(|(id, standing)| (NodeId(*id), Seen { standing: *standing, address: format!("n{id}:1") }))
             .collect();
-        Survey { seen, size, settled: true, by_turn: true, ..Survey::default() }
+        Survey { seen, size, is_size_given: true, settled: true, by_turn: true, ..Survey::default() }
     }
 
     #[test]
@@ -245,6 +249,17 @@ mod tests {
         assert!(matches!(decide(&survey(3, &[(4, FREE)])), Decision::Wait(_)));
         let early = Survey { settled: false, ..survey(3, &[(9, FREE)]) };
         assert!(matches!(decide(&early), Decision::Wait(_)));
+    }
+
+    #[test]
+    fn without_a_given_size_every_peer_must_respond() {
+        let decide = |seen: &[(u64, StandingForm)]| {
+            decide(NodeId(5), &Standing::Pristine, &Survey { is_size_given: false, ..survey(3, seen) })
+        };
+        let Decision::Wait(wait) = decide(&[(6, FREE)]) else { panic!("two of three begin") };
+        assert_eq!(wait.reason(), "more nodes: 2 of 3 respond, 3 are needed to bootstrap a cluster");
+        assert_eq!(decide(&[(6, FREE), (7, FREE)]), Decision::BeginFounding);
+        assert!(matches!(decide(&[(6, StandingForm::Member { cluster: X })]), Decision::Join { .. }));
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! - A cluster is founded only by a node that holds durable grants of a majority of the configured nodes, itself
 //!   included. A node grants one initiator only, and never founds after it granted. Two majorities share a node, so
 //!   two clusters cannot both be founded.
+//! - Without `--expect`, a node begins only once every configured peer responds. A silent peer may be a member of an
+//!   existing cluster, and the new nodes may be a majority beside it.
 //! - The first members are exactly the granters: without them nothing can ever be committed.
 //! - A grant ends only when the initiator itself says that it no longer founds that cluster. Its silence ends nothing,
 //!   nor does another node at its address: it may have founded the cluster, with this node among the voters, and have
