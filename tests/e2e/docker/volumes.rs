@@ -10,7 +10,7 @@ use tokio::process::Command;
 use super::daemon::{Answer, Daemon, State, backends, container, isolated};
 use crate::support::api::{request, send};
 use crate::support::cli::{ok, roo, text};
-use crate::support::cluster::{Node, Start};
+use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
@@ -87,6 +87,46 @@ async fn a_new_node_waits_until_the_old_volume_is_accepted_or_removed() -> Resul
         waits(&node).await?;
         set_volumes(&daemon, &[]);
         serves(&node).await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn every_new_node_waits_for_the_volume_of_one() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = daemon(&context).await?;
+        set_volumes(&daemon, &["old_roo-data"]);
+        let mut starts = Cluster::plan(&context, 3, &[])?;
+        starts[0] = starts[0].clone().args(daemon.args());
+        let mut cluster = Cluster::start_planned(starts).await?;
+        for node in &cluster.nodes {
+            waits(node).await?;
+        }
+
+        let key = format!("com.roo.unused-volume:{}", cluster.nodes[0].id().await?);
+        until("the wait is stored", async || {
+            ensure!(cluster.nodes[1].api.get("/roo/v1/kvs/com.roo.unused-volume:").await?.text().contains(&key));
+            Ok(())
+        })
+        .await?;
+        for node in &mut cluster.nodes[..2] {
+            node.process.kill().await?;
+        }
+        cluster.nodes[1] = cluster.starts[1].spawn().await?;
+        until("the node waits although the one beside the volume is down", async || {
+            ensure!(cluster.nodes[1].api.get("/readyz").await?.status == 200);
+            Ok(())
+        })
+        .await?;
+        ensure!(cluster.nodes[1].api.status().await?["awaiting_restore"] == true);
+
+        set_volumes(&daemon, &[]);
+        cluster.nodes[0] = cluster.starts[0].spawn().await?;
+        for node in &cluster.nodes {
+            serves(node).await?;
+        }
+        Ok(())
     })
     .await
 }

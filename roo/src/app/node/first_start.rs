@@ -45,7 +45,7 @@ pub(super) fn mark(config: &Config) -> Option<PathBuf> {
 pub(super) struct Opening {
     loading: Loading,
     problems: Problems,
-    restore: Option<restore::Wait>,
+    restore: restore::PendingWait,
     /// The marker, and the signal of the follower.
     first_apply: Option<(PathBuf, CancellationToken)>,
     /// Cancelled if the wait may last until an operator acts.
@@ -58,12 +58,12 @@ impl Opening {
     /// Call it before the API starts, so that `/readyz` never passes too early.
     pub(super) fn new(
         context: &Context<'_>,
-        restore: Option<restore::Wait>,
+        restore: restore::PendingWait,
         marker: Option<PathBuf>,
         is_applied: CancellationToken,
     ) -> Self {
         // Scripts wait for `/readyz` before they restore.
-        context.loading.set_awaits_file(marker.is_some() && restore.is_none());
+        context.loading.set_awaits_file(marker.is_some() && restore.get().is_none());
         Self {
             loading: context.loading.clone(),
             problems: context.problems.clone(),
@@ -77,7 +77,8 @@ impl Opening {
     pub(super) async fn wait(self) {
         self.loading.wait().await;
         self.is_checked.cancelled().await;
-        if let Some(wait) = &self.restore {
+        if let Some(wait) = self.restore.get() {
+            self.loading.set_awaits_file(false);
             let restored = async {
                 while restore::is_awaited() && !self.loading.store().was_recovered() {
                     sleep(RESTORE_POLL_INTERVAL).await;

@@ -42,7 +42,7 @@ impl Node {
     ///
     /// # Errors
     /// Says which port, flag or file is in the way.
-    pub(in crate::app) async fn start(mut config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
+    pub(in crate::app) async fn start(config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
         let Before { mut handed, mut waiting, reloads } = before;
         let (metrics, reopen) = prepare_process(&config, mode).await?;
 
@@ -52,9 +52,7 @@ impl Node {
 
         let is_first_start = !config.data_dir.join(super::first_start::DATA).exists();
         let forgotten = ForgottenVolumes::find(&config, is_first_start).await;
-        let wait =
-            forgotten.as_ref().map(ForgottenVolumes::wait).or(config.await_restore.then(restore::Wait::of_setting));
-        config.await_restore = wait.is_some();
+        let wait = restore::PendingWait::of_setting(config.await_restore);
 
         let marker = first_start::mark(&config);
         let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
@@ -67,6 +65,7 @@ impl Node {
         }
 
         let mut context = new_context(&config, store, vault, proxy.control());
+        forgotten.start(&mut context, &wait);
         let (subsystems, issuer) = Subsystems::start(&mut context, &addresses, bound.dns)?;
         essential::spawn(proxy::handle_events(events, subsystems.certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_on_signal(reopen, context.control.clone(), context.shutdown.clone()));
@@ -81,10 +80,6 @@ impl Node {
         api::start(&mut context, bound.api, addresses.api, bound.dashboard.map(|(listener, _)| listener), router)?;
 
         start_issuer(&mut context, issuer, subsystems.certs.certificates.clone(), wait);
-        if let Some(forgotten) = forgotten {
-            context.spawn(forgotten.follow(context.store.clone()));
-        }
-        // Only now does `is_awaited` reflect --await-restore.
         routes::apply::follow::start(&context, &subsystems.routes, restore::is_awaited, is_applied);
         open_proxy(&proxy, &context, opening, subsystems.discovery.scaled.clone(), waiting).await?;
 
@@ -294,16 +289,15 @@ fn start_issuer(
     context: &mut Context<'_>,
     issuer: Issuer<Vault>,
     certificates: CertificateBook,
-    wait: Option<restore::Wait>,
+    wait: restore::PendingWait,
 ) {
-    let restored =
-        wait.map(|wait| restore::hold_orders(context.store.clone(), certificates, context.problems.clone(), wait));
+    let problems = context.problems.clone();
     let (loading, store) = (context.loading.clone(), context.store.clone());
     let may_begin = async move {
         loading.wait().await;
         store::clock::poll(&store).await;
-        if let Some(restored) = restored {
-            restored.await;
+        if let Some(wait) = wait.get() {
+            restore::hold_orders(&store, &certificates, &problems, wait).await;
         }
     };
     let shutdown = context.shutdown.clone();

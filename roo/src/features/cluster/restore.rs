@@ -1,7 +1,7 @@
 //! Restoring a backup into a cluster in which Roo has already written routes and certificates by itself.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use roo_discovery::Instance;
@@ -102,7 +102,6 @@ async fn is_configured(store: &Store) -> bool {
 }
 
 /// Why a new cluster waits for a restore.
-#[derive(Clone)]
 pub(crate) struct Wait {
     /// Continues a sentence after "because".
     pub(crate) cause: String,
@@ -112,12 +111,35 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
-    pub(crate) fn of_setting() -> Self {
-        Self {
-            cause: "--await-restore is set and no backup was restored".to_owned(),
-            fix: "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node",
-            is_waived: CancellationToken::new(),
+    pub(super) fn new(cause: String, fix: &'static str) -> Self {
+        Self { cause, fix, is_waived: CancellationToken::new() }
+    }
+}
+
+/// The wait of this node, if it has one. A new node may learn of it from its peers, but always before it is loaded.
+#[derive(Clone, Default)]
+pub(crate) struct PendingWait(Arc<OnceLock<Wait>>);
+
+impl PendingWait {
+    pub(crate) fn of_setting(await_restore: bool) -> Self {
+        let pending = Self::default();
+        if await_restore {
+            let cause = "--await-restore is set and no backup was restored".to_owned();
+            let fix = "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node";
+            pending.begin(Wait::new(cause, fix));
         }
+        pending
+    }
+
+    /// [`hold_orders`] ends it.
+    pub(super) fn begin(&self, wait: Wait) {
+        if self.0.set(wait).is_ok() {
+            IS_AWAITED.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn get(&self) -> Option<&Wait> {
+        self.0.get()
     }
 }
 
@@ -126,38 +148,25 @@ pub(crate) fn is_awaited() -> bool {
     IS_AWAITED.load(Ordering::Relaxed)
 }
 
-/// Reports orders as on hold, and returns a future that ends once a backup was restored. It is to be polled after the
+/// Reports orders as on hold, and returns once a backup was restored. It is to be called after the
 /// certificates were loaded: a cluster that already has issued ones does not wait, since they need renewal.
 /// Nor does one that is already configured when this node starts, since it has sites to serve.
-pub(crate) fn hold_orders(
-    store: Store,
-    certificates: CertificateBook,
-    problems: Problems,
-    wait: Wait,
-) -> impl Future<Output = ()> {
-    IS_AWAITED.store(true, Ordering::Relaxed);
-    async move {
-        let was_configured = is_configured(&store).await;
-        let inventory = certificates.inventory();
-        let is_in_use = || {
-            was_configured || store.was_recovered() || inventory.borrow().iter().any(|(_, facts)| !is_imported(facts))
-        };
-        if !is_in_use() {
-            let message = format!("orders no certificates, because {}", wait.cause);
-            let fix = wait.fix;
-            tracing::warn!("this node {message}; {fix}");
-            problems.set(
-                Check::Certificate,
-                "",
-                TaskProblem { is_error: true, message, fix, ..TaskProblem::default() },
-            );
-        }
-        while !is_in_use() && !wait.is_waived.is_cancelled() {
-            tokio::time::sleep(POLL).await;
-        }
-        problems.clear(Check::Certificate, "");
-        IS_AWAITED.store(false, Ordering::Relaxed);
+pub(crate) async fn hold_orders(store: &Store, certificates: &CertificateBook, problems: &Problems, wait: &Wait) {
+    let was_configured = is_configured(store).await;
+    let inventory = certificates.inventory();
+    let is_in_use =
+        || was_configured || store.was_recovered() || inventory.borrow().iter().any(|(_, facts)| !is_imported(facts));
+    if !is_in_use() {
+        let message = format!("orders no certificates, because {}", wait.cause);
+        let fix = wait.fix;
+        tracing::warn!("this node {message}; {fix}");
+        problems.set(Check::Certificate, "", TaskProblem { is_error: true, message, fix, ..TaskProblem::default() });
     }
+    while !is_in_use() && !wait.is_waived.is_cancelled() {
+        tokio::time::sleep(POLL).await;
+    }
+    problems.clear(Check::Certificate, "");
+    IS_AWAITED.store(false, Ordering::Relaxed);
 }
 
 #[cfg(test)]

@@ -83,6 +83,11 @@ pub(crate) fn notify() -> Key {
     known(NOTIFY.to_owned())
 }
 
+/// The key that says that `node` waits beside an unused volume.
+pub(crate) fn unused_volume(node: roo_kv::NodeId) -> Key {
+    known(format!("{UNUSED_VOLUME_PREFIX}{node}"))
+}
+
 /// The key of the acceptance of a finding.
 pub(crate) fn accepted(id: &str) -> Result<Key, roo_kv::KeyError> {
     Key::try_from(format!("{ACCEPTED_PREFIX}{id}"))

@@ -113,6 +113,8 @@ table! {
     NOTIFY = "com.roo.notify", Plain, Roo, Skipped, 8;
     /// `<ID>`: an accepted finding, from `roo doctor accept`.
     ACCEPTED_PREFIX = "com.roo.accepted:", Plain, Admin, Copied, 8;
+    /// `<node>`: empty. That node waits beside an unused volume, so the other new nodes wait too.
+    UNUSED_VOLUME_PREFIX = "com.roo.unused-volume:", Plain, Roo, Skipped, 10;
     /// `<what>`: the holder of a lock, bound to a lease.
     LOCK_PREFIX = "com.roo.lock:", Plain, Roo, Skipped, 8;
     /// `<name>`: a certificate and its key, issued or imported.

@@ -30,10 +30,12 @@ use crate::context::problems::{Problems, TaskProblem};
 use crate::features::monitor::calls;
 use crate::model::check::Check;
 use crate::process::ownership;
+use crate::store::loading::Loading;
 use crate::store::{clock, rotation};
 use crate::task::spawn_blocking;
 
 /// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
+const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const TOPIC: &str = "backup-status/1";
 const CHECK: Check = Check::Backup;
 const FIX: &str = "check that --backup-dir is writable and has free space, and that `roo status` shows `ready`; \
@@ -99,12 +101,10 @@ impl Backups {
             std::future::ready(status.map(Bytes::from).ok_or_else(|| "the node is stopping".to_owned()))
         });
         let (own, problems, stopping) = (backups.clone(), context.problems.clone(), context.stopping.clone());
-        let awaits_restore = context.config.await_restore;
+        let loading = context.loading.clone();
         context.tasks.spawn(async move {
             // Separate loops, so that a write that hangs is reported too.
-            stopping
-                .run_until_cancelled(futures_util::future::join(own.run(awaits_restore), own.report(&problems)))
-                .await;
+            stopping.run_until_cancelled(futures_util::future::join(own.run(&loading), own.report(&problems))).await;
         });
         Some(backups)
     }
@@ -123,10 +123,15 @@ impl Backups {
         }
     }
 
-    async fn run(&self, awaits_restore: bool) {
-        // The first backup is written as soon as the store is ready. `restore::is_awaited` is not set that early.
+    async fn run(&self, loading: &Loading) {
+        // Until the node is loaded, `restore::is_awaited` may still become true.
+        while !loading.has_loaded() {
+            sleep(LOADING_POLL_INTERVAL).await;
+        }
+        // The first backup is written as soon as the store is ready.
         let mut status = self.store.status_changes();
-        let _ = timeout(TICK, async { status.wait_for(|it| it.is_ready() && !awaits_restore).await.is_ok() }).await;
+        let _ =
+            timeout(TICK, async { status.wait_for(|it| it.is_ready() && !restore::is_awaited()).await.is_ok() }).await;
         loop {
             if let Err(error) = self.back_up_if_due().await {
                 let error = self.explain(&error).await;

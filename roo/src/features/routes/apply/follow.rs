@@ -69,7 +69,10 @@ pub(crate) fn start(
     let applier = Applier { store, vault, routes: routes.clone(), store_bytes };
     let follower = Follower { applier, problems: context.problems.clone(), path, included: Vec::new(), is_applied };
     let stopping = context.stopping.clone();
+    let loading = context.loading.clone();
     essential::spawn_finite(async move {
+        // Until then, a new node does not know whether a restore is awaited.
+        stopping.run_until_cancelled(loading.wait()).await;
         stopping.run_until_cancelled(follower.run(awaits_restore)).await.unwrap_or_default()
     });
 }
