@@ -53,7 +53,7 @@ impl Node {
 
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "node {} ({})", self.id, self.address)
+        f.write_str(&super::identity::describe(self.id, &self.address))
     }
 }
 

@@ -32,13 +32,12 @@ pub(crate) mod volumes;
 mod waits;
 mod warnings;
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
-use roo_kv::{NodeId, Store};
+use roo_kv::Store;
 use roo_proxy::{Control, ProblemCandidates};
 use serde::{Deserialize, Serialize};
 
@@ -76,7 +75,6 @@ pub(crate) struct Monitor {
     archive: traffic::archive::Archive,
     settings: doctor::Settings,
     name: String,
-    identities: Mutex<HashMap<NodeId, identity::Identity>>,
     /// The rule of `--dashboard-host`. Its polling would fill the lists of requests.
     dashboard_rule: Option<String>,
     webhook: Option<Arc<notify::Webhook>>,
@@ -96,7 +94,6 @@ impl Monitor {
     ) -> Arc<Self> {
         let monitor = Arc::new(Self {
             name: context.config.discovery.lobby.hostname.as_ref().map_or_else(machine::name, ToString::to_string),
-            identities: Mutex::default(),
             dashboard_rule: context.config.dashboard_host.as_ref().map(|host| format!("{host}:https")),
             webhook: context.config.notify.as_ref().map(|config| Arc::new(notify::Webhook::new(config))),
             has_reported_quorum_loss: AtomicBool::new(false),

@@ -7,7 +7,7 @@ use http::Method;
 use crate::cli::client::ClientArgs;
 use crate::cli::response::cells;
 use crate::error::Failure;
-use crate::features::cluster::model::{Node, NodeDetails};
+use crate::features::cluster::model::NodeDetails;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -27,7 +27,7 @@ pub(crate) enum Command {
     Demote(Which),
     /// Transfer leadership to another voter
     Transfer {
-        /// The new leader: its ID, an ID prefix or its Raft address [default: the most up-to-date voter]
+        /// The new leader: its name, its ID, an ID prefix or its Raft address [default: the most up-to-date voter]
         #[arg(value_name = "NODE")]
         node: Option<String>,
     },
@@ -35,7 +35,7 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct Which {
-    /// The node's ID, an ID prefix or its Raft address
+    /// The node's name, its ID, an ID prefix or its Raft address
     #[arg(value_name = "NODE")]
     node: String,
 }
@@ -79,29 +79,48 @@ async fn find(client: &ClientArgs, text: &str) -> Result<String, Failure> {
     choose(client.json("/roo/v1/nodes").await?, text)
 }
 
-fn choose(nodes: Vec<Node>, text: &str) -> Result<String, Failure> {
-    let wanted = text.to_ascii_lowercase();
-    let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
-    let exact = nodes.iter().find(|node| node.id.0 == wanted || node.address == text);
-    let alike = |node: &&Node| node.id.0.starts_with(&wanted) || host(&node.address).as_deref() == Some(text);
-    let matching: Vec<&Node> = exact.map_or_else(|| nodes.iter().filter(alike).collect(), |node| vec![node]);
-    match matching[..] {
-        [node] if !text.is_empty() => Ok(node.id.0.clone()),
+fn choose(nodes: Vec<NodeDetails>, text: &str) -> Result<String, Failure> {
+    let exact = nodes.iter().find(|node| node.member.id.0.eq_ignore_ascii_case(text) || node.member.address == text);
+    let matching: Vec<&NodeDetails> = match exact {
+        Some(node) => vec![node],
+        None => nodes.iter().filter(|node| may_be_meant(node, text)).collect(),
+    };
+
+    let ids: Vec<&str> = matching.iter().map(|node| node.member.id.0.as_str()).collect();
+    match ids[..] {
+        [id] if !text.is_empty() => Ok(id.to_owned()),
         [] | [_] => Err(Failure::Failed(format!("there is no node `{text}`; `roo node ls` lists the nodes"))),
-        _ => Err(Failure::Usage(format!("`{text}` matches {} nodes; write more of the ID", matching.len()))),
+        _ => Err(Failure::Usage(format!(
+            "`{text}` matches {} nodes; write one of the IDs {}",
+            ids.len(),
+            ids.join(", ")
+        ))),
     }
+}
+
+/// A name need not be unique: a machine that has lost its disk returns as a second node.
+fn may_be_meant(node: &NodeDetails, text: &str) -> bool {
+    node.name.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(text))
+        || node.member.id.0.starts_with(&text.to_ascii_lowercase())
+        || node.member.address.rsplit_once(':').is_some_and(|(host, _)| host == text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::features::cluster::model::Node;
     use crate::model::Id;
 
     #[test]
     fn a_node_is_found_by_what_is_unique_to_it() {
         let nodes = || {
-            [("00ab", "10.0.0.1:6300"), ("00cd", "10.0.0.2:6300"), ("12cd", "10.0.0.2:6301")]
-                .map(|(id, address)| Node { id: Id::of(id), address: address.to_owned(), ..Node::default() })
+            [("00ab", "10.0.0.1:6300", "web"), ("00cd", "10.0.0.2:6300", "twin"), ("12cd", "10.0.0.2:6301", "twin")]
+                .map(|(id, address, name)| NodeDetails {
+                    member: Node { id: Id::of(id), address: address.to_owned(), ..Node::default() },
+                    name: Some(name.to_owned()),
+                    version: None,
+                    backup: None,
+                })
                 .into()
         };
         for (text, expected) in [
@@ -114,6 +133,9 @@ mod tests {
             ("10.0.0.2:6301", Some("12cd")),
             ("00", None),
             ("ff", None),
+            ("Web", Some("00ab")),
+            ("we", None),
+            ("twin", None),
             ("", None),
         ] {
             assert_eq!(choose(nodes(), text).ok().as_deref(), expected, "{text}");

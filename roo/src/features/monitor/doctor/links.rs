@@ -52,7 +52,7 @@ struct Offset {
 impl Link {
     fn target(&self) -> String {
         match self.to {
-            Some(id) => format!("node {id} ({})", self.address),
+            Some(id) => crate::features::monitor::identity::describe(id, &self.address),
             None => format!("the peer {}", self.address),
         }
     }
@@ -73,7 +73,7 @@ impl Link {
             )),
             (Path::Unresponsive, _) => Some((
                 "it accepts connections but does not respond".to_owned(),
-                "check whether the node is paused or overloaded",
+                "check whether the node is paused or overloaded, or its disk hangs; `roo doctor` on that node names a disk",
             )),
             (Path::Clear { .. }, Some(Err(error))) if !calls::is_unsupported(error) => Some((
                 format!("its port is open, but calls fail: {error}"),

@@ -60,8 +60,8 @@ async fn quorum_loss(monitor: &Arc<Monitor>, has_reported: bool) -> Option<Findi
     }
     let reachable = status.members.iter().filter(|member| member.reachable).count();
     let message = format!(
-        "the cluster has lost its quorum: node {} reaches {reachable} of {} nodes; routes and certificates cannot change",
-        status.node_id,
+        "the cluster has lost its quorum: {} reaches {reachable} of {} nodes; routes and certificates cannot change",
+        calls::Node::own(&status),
         status.members.len()
     );
     Some(Finding::new(Check::Quorum, Severity::Error, message, monitor.store.wait()?.fix()))
