@@ -10,7 +10,7 @@ use crate::pebble::common_port;
 use crate::support::cluster::{Cluster, Node, Start, free_addresses, while_served};
 use crate::support::context::Context;
 use crate::support::wait::until;
-use crate::support::{Result, ensure};
+use crate::support::{Result, cli, ensure};
 use anyhow::Context as _;
 
 /// The shortest that has an effect.
@@ -34,6 +34,54 @@ async fn a_dead_voter_is_removed_after_the_grace_and_joins_again_when_it_is_back
     ensure!(cluster.nodes[gone].id().await? == id, "it has another identity");
     ensure!(cluster.nodes[gone].api.value("while-away").await?.as_deref() == Some("x"));
     Ok(())
+}
+
+#[tokio::test]
+async fn a_paused_node_joins_again_unless_a_user_has_removed_it() -> Result<()> {
+    let context = Context::new();
+    let cluster = Cluster::start(&context, 3, &DEAD_AFTER).await?;
+    let asked = &cluster.nodes[0];
+    // The node's own clock cannot tell it that it was silent for too long, as in a machine that hibernates.
+    let paused = late(&context, &cluster, "paused", &["--dead-after", "1h", "--hostname", "sleeper"]).await?;
+    members(asked, &[("voter", 3), ("learner", 1)]).await?;
+
+    paused.process.signal("STOP").await?;
+    members(asked, &[("voter", 3), ("learner", 0)]).await?;
+    paused.process.signal("CONT").await?;
+    members(asked, &[("voter", 3), ("learner", 1)]).await?;
+    paused.ready().await?;
+
+    until("it is removed by its name", async || cli::ok(asked, &["node", "remove", "--force", "sleeper"]).await)
+        .await?;
+    until("it stays out", async || {
+        let printed = cli::text(&cli::roo(Some(&paused), &["doctor", "--skip", "dns"]).await?);
+        ensure!(printed.contains("has closed the proxy's ports") && printed.contains("restart it"), "{printed}");
+        Ok(())
+    })
+    .await?;
+    members(asked, &[("voter", 3), ("learner", 0)]).await
+}
+
+#[tokio::test]
+async fn the_finding_about_a_lost_node_has_its_name() -> Result<()> {
+    let context = Context::new();
+    let mut starts = Cluster::plan(&context, 3, &[])?;
+    starts[2] = starts[2].clone().args(["--hostname", "edge-3"]);
+    let mut cluster = Cluster::start_planned(starts).await?;
+    until("its name is known", async || {
+        ensure!(cli::ok(&cluster.nodes[0], &["node", "ls"]).await?.contains("edge-3"));
+        Ok(())
+    })
+    .await?;
+
+    let expected = format!("node edge-3 ({}, {}) does not answer", cluster.nodes[2].id().await?, cluster.nodes[2].raft);
+    cluster.nodes[2].process.kill().await?;
+    until("the loss is reported", async || {
+        let findings = cluster.nodes[0].api.get("/roo/v1/attention").await?.text();
+        ensure!(findings.contains(&expected), "{findings}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test]

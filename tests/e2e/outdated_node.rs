@@ -2,7 +2,6 @@
 
 use std::io::ErrorKind;
 
-use futures_util::future::try_join_all;
 use http::Method;
 use tokio::net::TcpStream;
 
@@ -10,6 +9,7 @@ use crate::disk::Small;
 use crate::support::api::{request, send};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
+use crate::support::shim::Control;
 use crate::support::wait::until;
 use crate::support::{Result, cli, ensure};
 
@@ -67,14 +67,7 @@ async fn misses_a_password(cluster: &Cluster) -> Result<()> {
 #[tokio::test]
 async fn a_node_with_a_broken_disk_closes_at_the_first_route_change_and_every_doctor_names_the_disk() -> Result<()> {
     let context = Context::new();
-    let mut starts = Cluster::plan(&context, 3, &[])?;
-    let disk;
-    (starts[0], disk) = starts[0].clone().with_shim()?;
-    let nodes = try_join_all(starts.iter().map(Start::spawn)).await?;
-    let cluster = Cluster { starts, nodes };
-    cluster.formed().await?;
-    cluster.nodes[0].route("app.test:http", OPEN).await?;
-    answers(&cluster.nodes[0], "app.test", "/", 200).await?;
+    let (cluster, disk) = cluster_with_shim(&context).await?;
 
     disk.break_disk(true)?;
     misses_an_entry(&cluster).await?;
@@ -103,6 +96,80 @@ async fn a_node_with_a_full_disk_closes_at_the_first_route_change_until_it_is_cu
     small.empty()?;
     answers(&cluster.nodes[0], "app.test", "/", 401).await?;
     answers(&cluster.nodes[0], "127.0.0.1", "/.roo/health", 200).await
+}
+
+/// A cluster of three that serves `app.test`. The control is for the disk of the first node.
+async fn cluster_with_shim(context: &Context) -> Result<(Cluster, Control)> {
+    let mut starts = Cluster::plan(context, 3, &[])?;
+    let disk;
+    (starts[0], disk) = starts[0].clone().with_shim()?;
+    let cluster = Cluster::start_planned(starts).await?;
+    cluster.nodes[0].route("app.test:http", OPEN).await?;
+    answers(&cluster.nodes[0], "app.test", "/", 200).await?;
+    Ok((cluster, disk))
+}
+
+#[tokio::test]
+async fn a_node_with_a_frozen_disk_closes_at_the_first_route_change_until_it_thaws() -> Result<()> {
+    let context = Context::new();
+    let (cluster, disk) = cluster_with_shim(&context).await?;
+    let frozen = &cluster.nodes[0];
+
+    disk.freeze_disk(true)?;
+    answers(frozen, "127.0.0.1", "/.roo/health", 503).await?;
+    answers(frozen, "app.test", "/", 200).await?;
+    let ready = frozen.api.get("/readyz").await?;
+    ensure!(ready.status == 503 && ready.text().contains("its disk"), "{}", ready.text());
+
+    misses_a_password(&cluster).await?;
+    let printed = doctor_prints(frozen, "has closed the proxy's ports").await?;
+    ensure!(printed.contains("is frozen"), "{printed}");
+
+    disk.freeze_disk(false)?;
+    answers(frozen, "app.test", "/", 401).await
+}
+
+#[tokio::test]
+async fn a_node_whose_log_hangs_closes_once_it_misses_a_route_change() -> Result<()> {
+    let context = Context::new();
+    let (cluster, disk) = cluster_with_shim(&context).await?;
+    let good = &cluster.nodes[1];
+
+    // The node follows the leader from memory, until it has to store a vote.
+    disk.stall_disk(true)?;
+    for next in &cluster.nodes[1..] {
+        let address = next.raft.to_string();
+        until("another node leads", async || cli::ok(good, &["node", "transfer", &address]).await).await?;
+    }
+    misses_a_password(&cluster).await?;
+
+    disk.stall_disk(false)?;
+    answers(&cluster.nodes[0], "app.test", "/", 401).await
+}
+
+#[tokio::test]
+async fn a_repaired_node_without_a_quorum_says_that_it_is_closed_and_a_restart_opens_it() -> Result<()> {
+    let context = Context::new();
+    let small = Small::mount(&context.path("node-0"))?;
+    let mut cluster = Cluster::start(&context, 3, &[]).await?;
+    cluster.nodes[0].route("app.test:http", OPEN).await?;
+    answers(&cluster.nodes[0], "app.test", "/", 200).await?;
+
+    small.fill()?;
+    misses_an_entry(&cluster).await?;
+    until("a route is added", async || cluster.nodes[1].route("other.test:http", OPEN).await).await?;
+    refuses_connections(&cluster.nodes[0]).await?;
+    for lost in &mut cluster.nodes[1..] {
+        lost.process.kill().await?;
+    }
+    small.empty()?;
+
+    let printed = doctor_prints(&cluster.nodes[0], "restart this node").await?;
+    for wrong in ["requests are served", "may serve", "free space on it"] {
+        ensure!(!printed.contains(wrong), "{printed}");
+    }
+    cluster.nodes[0].stop().await?;
+    answers(&cluster.starts[0].spawn().await?, "app.test", "/", 200).await
 }
 
 #[tokio::test]

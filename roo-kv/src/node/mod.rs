@@ -22,6 +22,7 @@ pub(crate) mod read_index;
 pub(crate) mod status;
 mod summary;
 pub(crate) mod topics;
+pub(crate) mod watchdog;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -38,6 +39,7 @@ use propose::Proposer;
 use quorum::Quorum;
 use read_index::Reader;
 use topics::Topics;
+use watchdog::Watchdog;
 
 use crate::checkpoint::Persisting;
 use crate::peer::address_book::AddressBook;
@@ -86,6 +88,8 @@ pub(crate) struct Node {
     pub(crate) own_address: Arc<OwnAddress>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) links: Arc<Links>,
+    /// Connections that live on the caller's runtime, for calls while the store's thread is blocked. A simulation has none.
+    pub(crate) spare_links: OnceLock<Arc<Links>>,
     pub(crate) levels: Arc<Levels>,
     pub(crate) handshake: Handshake,
     pub(crate) diverged: DivergedPeers,
@@ -100,6 +104,7 @@ pub(crate) struct Node {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) member_state: Arc<MemberState>,
     pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) watchdog: Arc<Watchdog>,
 
     // Client requests.
     pub(crate) proposer: Arc<Proposer>,
@@ -120,6 +125,20 @@ pub(crate) struct Stopped {
 impl Node {
     pub(crate) fn id(&self) -> NodeId {
         self.identity.node
+    }
+
+    /// Whether the store should be running, but has made no progress lately.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.watchdog.is_overdue() && self.lifecycle.check_running().is_ok()
+    }
+
+    /// The connections for the application's calls, which must also work while the store does not.
+    pub(crate) fn call_links(&self) -> &Links {
+        match (self.stopped.get(), self.spare_links.get()) {
+            (Some(stopped), _) => &stopped.links,
+            (None, Some(spare)) if self.is_overdue() => spare,
+            (None, _) => &self.links,
+        }
     }
 
     /// The unreachable members at whose address a node with another secret is up.

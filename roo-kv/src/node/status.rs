@@ -15,6 +15,7 @@ use super::freshness::Freshness;
 use super::level::ReadinessGate;
 use super::member_state::FIRST_WAIT;
 use super::quorum::Quorum;
+use super::watchdog::Watchdog;
 use super::{Ending, Lifecycle, MemberState, Node, RaftHandle};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::{Identity, Standing};
@@ -74,6 +75,9 @@ pub(crate) struct StatusReporter {
     view: Arc<View>,
     shelf: Arc<Shelf>,
     gate: ReadinessGate,
+    watchdog: Arc<Watchdog>,
+    /// How many batches the log had written at the last look.
+    batches: u64,
 }
 
 impl StatusReporter {
@@ -91,6 +95,8 @@ impl StatusReporter {
             view: Arc::clone(&node.view),
             shelf: Arc::clone(&node.shelf),
             gate: ReadinessGate::new(Arc::clone(&node.levels)),
+            watchdog: Arc::clone(&node.watchdog),
+            batches: 0,
         }
     }
 
@@ -120,6 +126,7 @@ impl StatusReporter {
             let burst = if has_peers(&now) { 0 } else { LONE_BURST };
             pause_until = end_of_pause(pause_until, described, burst);
             publisher.publish(&self.lifecycle.status, before, now);
+            self.note_progress();
 
             tokio::select! {
                 biased;
@@ -132,6 +139,15 @@ impl StatusReporter {
                 () = self.lifecycle.pause(STATUS_PAUSE) => {}
             }
             tokio::time::sleep_until(pause_until).await;
+        }
+    }
+
+    /// This thread runs, which is progress unless the node has fallen behind while a write to its log hangs.
+    fn note_progress(&mut self) {
+        let batches = self.log.written_batches();
+        let is_hanging = std::mem::replace(&mut self.batches, batches) == batches && self.log.is_writing();
+        if !is_hanging || self.freshness.is_current() {
+            self.watchdog.record_progress();
         }
     }
 

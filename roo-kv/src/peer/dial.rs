@@ -103,6 +103,20 @@ impl Dial for TlsDialer {
     }
 }
 
+/// A [`TlsDialer`] whose connections live on the runtime of the task that dials.
+pub(crate) struct LocalDialer(pub(crate) TlsDialer);
+
+impl Dial for LocalDialer {
+    fn dial<'a>(
+        &'a self,
+        address: &'a str,
+        expected: Option<NodeId>,
+        channel: Channel,
+    ) -> BoxFuture<'a, io::Result<(NodeId, Arc<dyn Connection>)>> {
+        self.0.connect(address, expected, channel).boxed()
+    }
+}
+
 impl TlsDialer {
     async fn connect(
         &self,

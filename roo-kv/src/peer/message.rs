@@ -111,6 +111,8 @@ pub(crate) enum Ask {
     Availability,
     /// You are the only voter, and the caller keeps another history of your cluster. Answer with your [`Summary`].
     Diverged(Box<Summary>),
+    /// Whether a user has removed the caller. From feature level 10.
+    WasRemoved,
 }
 
 /// Whether a member could take over a vote or the leadership.
@@ -221,6 +223,7 @@ pub(crate) enum Answer {
     Summary(Summary),
     History(Option<History>),
     Availability(Availability),
+    WasRemoved(bool),
 }
 
 impl Answer {

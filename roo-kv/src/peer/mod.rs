@@ -23,7 +23,7 @@ mod transfers;
 
 #[cfg(test)]
 pub(crate) use dial::Connection;
-pub(crate) use dial::{Channel, Dial, Spawner, TlsDialer};
+pub(crate) use dial::{Channel, Dial, LocalDialer, Spawner, TlsDialer};
 pub(crate) use duplicates::Processes;
 pub(crate) use levels::Levels;
 #[cfg(test)]

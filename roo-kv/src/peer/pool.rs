@@ -72,6 +72,11 @@ impl Links {
         })
     }
 
+    /// Separate connections of the same node.
+    pub(crate) fn with_dialer(&self, dialer: Box<dyn Dial>) -> Arc<Self> {
+        Self::new(dialer, Arc::clone(&self.identity), Arc::clone(&self.book), Arc::clone(&self.levels))
+    }
+
     /// Has messages sent that wait for others to travel with: somebody waits for what they tell.
     pub(crate) fn hurry(&self) {
         self.hurry.notify_waiters();

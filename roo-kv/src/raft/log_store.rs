@@ -125,6 +125,16 @@ impl LogStore {
         is_present && (self.wal.is_idle() || index <= self.written.load(Ordering::Acquire))
     }
 
+    /// Whether a write waits for the disk, and not for free space.
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.wal.is_idle() && !self.wal.is_full()
+    }
+
+    /// Rises whenever the disk has completed a write.
+    pub(crate) fn written_batches(&self) -> u64 {
+        self.wal.settled_batches()
+    }
+
     /// Whether appending may wait for the disk: see [`Wal::let_block`].
     pub(crate) fn let_block(&self, may_block: bool) {
         self.wal.let_block(may_block);

@@ -147,6 +147,9 @@ impl<'a> Step<'a> {
             Command::RaiseLevel { level, marked } => {
                 Ok(Reply::Level { level: level::raise(self.records, self.meta, *level, marked) })
             }
+            Command::SetRemoved { node, is_removed } => {
+                super::removals::set(self.records, *node, *is_removed).map(|()| Reply::RemovedSet)
+            }
             Command::RestoreAbort { id } => restore::abort(self.records, *id).map(Reply::Restore),
             Command::TrimHistory { below } => {
                 let oldest = self.history.trim(self.records, *below)?.unwrap_or(*below);

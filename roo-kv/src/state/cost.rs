@@ -26,6 +26,7 @@ pub(crate) fn effort(records: &Tree, command: &Command) -> usize {
         | Command::LeaseGrantIn { .. }
         | Command::LeaveGap
         | Command::RaiseLevel { .. }
+        | Command::SetRemoved { .. }
         | Command::RestorePart { .. } => KEY_EFFORT + command.weight(),
         Command::LeaseRevoke { .. }
         | Command::LeaseExpire { .. }

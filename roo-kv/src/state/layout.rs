@@ -13,6 +13,7 @@
 //! | `h` | revision | what happened at it |
 //! | `H` | | which part of the history is kept |
 //! | `v` | | the feature level, once it has risen |
+//! | `d` | | the nodes that a user has removed |
 
 use std::io;
 
@@ -24,6 +25,9 @@ pub(crate) const META_KEY: &[u8] = b"m";
 
 /// Where the feature level is.
 pub(crate) const LEVEL_KEY: &[u8] = b"v";
+
+/// Where the removed nodes are listed.
+pub(crate) const REMOVALS_KEY: &[u8] = b"d";
 
 pub(crate) fn entry_prefix(prefix: &str) -> Vec<u8> {
     [b"k", prefix.as_bytes()].concat()

@@ -12,6 +12,7 @@ mod lineage;
 #[cfg(test)]
 mod model_test;
 mod record;
+mod removals;
 mod restore;
 mod tree;
 
@@ -28,6 +29,7 @@ pub(crate) use layout::{
 pub(crate) use level::feature_level;
 pub(crate) use lineage::Lineage;
 pub(crate) use record::{LeaseRecord, Meta, decode, encode};
+pub(crate) use removals::is_removed;
 pub(crate) use tree::Tree;
 
 use std::io;

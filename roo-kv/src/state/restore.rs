@@ -8,7 +8,7 @@ use std::io;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::layout::{LEVEL_KEY, entry_prefix, is_window, key_of, part_key, part_prefix, restore_key};
+use super::layout::{LEVEL_KEY, REMOVALS_KEY, entry_prefix, is_window, key_of, part_key, part_prefix, restore_key};
 use super::record::Meta;
 use super::tree::Tree;
 use crate::disk::record_file::records_in;
@@ -56,7 +56,7 @@ pub(super) fn end(
     let before = records.clone();
     // Also what people did not write, such as locks: it belongs to a state that is gone.
     for key in records.keys(&[]) {
-        if !is_window(&key) && key != LEVEL_KEY {
+        if !is_window(&key) && key != LEVEL_KEY && key != REMOVALS_KEY {
             records.remove(&key);
         }
     }

@@ -60,8 +60,7 @@ impl Store {
             }
             let peer = node.raft.member(member).ok_or(CallError::NotAMember)?;
             let ask = Ask::Call { topic: topic.to_owned(), request };
-            let links = node.stopped.get().map_or(&node.links, |stopped| &stopped.links);
-            let asking = links.ask_on(Channel::Calls, member, Some(&peer.address), ask);
+            let asking = node.call_links().ask_on(Channel::Calls, member, Some(&peer.address), ask);
             match tokio::time::timeout(timeout, asking).await.map_err(|_| CallError::Timeout { timeout })? {
                 Ok(Answer::Called { response }) => Ok(response),
                 Ok(Answer::CallFailed(error)) => Err(error),

@@ -69,12 +69,13 @@ impl Store {
         self.node.member_state.was_removed.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Whether this node cannot store entries: its store has failed, or its disk has no space for the log or for the leader's
-    /// snapshot. No I/O.
+    /// Whether this node cannot store entries: its store has failed or makes no progress, or its disk has no space for the
+    /// log or for the leader's snapshot. A lack of progress counts ten seconds after a call has first noticed it. No I/O.
     #[must_use]
     pub fn cannot_store(&self) -> bool {
         let has_failed = matches!(self.node.lifecycle.status.borrow().phase, crate::Phase::Failed { .. });
         has_failed
+            || self.node.is_overdue() && self.node.watchdog.is_stalled()
             || match self.node.log.room() {
                 Room::Enough => false,
                 Room::Little => !self.is_current(),

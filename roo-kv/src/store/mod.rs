@@ -30,9 +30,9 @@ use tokio::sync::watch;
 
 use crate::cluster::Cluster;
 use crate::cluster::membership::{Scheduler, handover};
-use crate::node::Node;
 use crate::node::backup::{BackupHeader, RestoreOptions, RestoreOutcome, RestorePolicy};
 use crate::node::disk_usage::Footprint;
+use crate::node::{Node, watchdog};
 use crate::peer::{Answer, Ask};
 use crate::runtime::blocking;
 use crate::secret::keyring::Keyring;
@@ -256,6 +256,9 @@ impl Store {
     /// What this node waits for; `None` if it is ready or has failed. No I/O.
     #[must_use]
     pub fn wait(&self) -> Option<Wait> {
+        if self.node.is_overdue() {
+            return Some(watchdog::wait());
+        }
         self.cluster.diagnostics.wait(&self.node)
     }
 
@@ -296,7 +299,12 @@ impl Store {
     #[must_use]
     pub fn status(&self) -> Status {
         let progress = *self.node.view.progress().borrow();
-        Status { revision: progress.revision, applied: progress.applied, ..self.node.lifecycle.status.borrow().clone() }
+        let published = self.node.lifecycle.status.borrow().clone();
+        let mut status = Status { revision: progress.revision, applied: progress.applied, ..published };
+        if self.node.is_overdue() {
+            status.phase = Phase::Forming { waiting_for: watchdog::wait().to_string() };
+        }
+        status
     }
 
     /// The revision of the state on this node.

@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::node::diverged::Side;
 use crate::peer::{
     Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Handler, Hello, HelloAnswer, Levels, Messages,
-    Refusal, SnapshotHead, StreamAnswer, TransferAnswer, Transfers, VoteAsk, decode,
+    ReadAnswer, Refusal, SnapshotHead, StreamAnswer, TransferAnswer, Transfers, VoteAsk, decode,
 };
 use crate::raft::{LogId, LogStore, Raft, Room, Types, Vote, announced};
 use crate::runtime::blocking;
@@ -105,6 +105,7 @@ impl RpcHandler {
             Ask::Room => Ok(Answer::Room(self.node.log.room() == Room::Enough)),
             Ask::Change(change) => Ok(Answer::Changed(self.cluster.membership.change_as_leader(change).await)),
             Ask::IsMember { node, passed_on } => self.is_member(node, passed_on).await,
+            Ask::WasRemoved => self.was_removed(peer).await,
             Ask::LastLog => Ok(Answer::LastLog(self.node.raft.last_log().await)),
             Ask::Placement => Ok(Answer::Placement(self.cluster.departure.placement().await)),
             Ask::MarkLevel { level } if level > self.node.levels.own().announced => {
@@ -200,6 +201,8 @@ impl RpcHandler {
 
         if self.node.raft.leading().is_some() {
             if !self.node.raft.members().contains_key(&joiner) {
+                let forgetting = self.cluster.membership.removals.forget(joiner);
+                forgetting.await.map_err(|error| self.join_failure(error))?;
                 self.cluster.membership.prepare_join().await;
                 let adding = self.node.raft.add_learner(joiner.0, Peer::at(address.clone()), false);
                 adding.await.map_err(|error| self.join_failure(error))?;
@@ -247,6 +250,17 @@ impl RpcHandler {
         };
         let ask = Ask::IsMember { node, passed_on: true };
         self.node.links.ask(leader, hint.as_deref(), ask, FORWARD_PATIENCE).await.map_err(unable)
+    }
+
+    /// Reads the record linearizably: this node may have seen the change of the membership, but not applied the record yet.
+    async fn was_removed(&self, peer: NodeId) -> Result<Answer, Refusal> {
+        let reader = &self.node.reader;
+        let reading = async {
+            let ReadAnswer::At(index) = reader.reads.answer().await? else { return None };
+            reader.applied(index).await;
+            Some(Answer::WasRemoved(self.cluster.membership.removals.contains(peer)))
+        };
+        tokio::time::timeout(FORWARD_PATIENCE, reading).await.ok().flatten().ok_or(Refusal::NoLeader)
     }
 
     /// As [`admit`](Self::admit), for entries and snapshots: they are stored only in a directory that is marked like the

@@ -36,11 +36,13 @@ use crate::node::quorum::Quorum;
 use crate::node::read_index::Reader;
 use crate::node::status::{StatusReporter, first_status};
 use crate::node::topics::Topics;
+use crate::node::watchdog::Watchdog;
 use crate::node::{Lifecycle, MemberState, Node, RaftHandle};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::Identity;
 use crate::peer::{
-    Credentials, Dial, Levels, Links, Names, Network, ReadAnswer, Spawner, Stalls, Strangers, TlsDialer, serve,
+    Credentials, Dial, Levels, Links, LocalDialer, Names, Network, ReadAnswer, Spawner, Stalls, Strangers, TlsDialer,
+    serve,
 };
 use crate::raft::{Activity, ELECTION_MS, LogStore, Machine, Raft};
 use crate::runtime::coalesce::{Rounds, Waiting};
@@ -102,7 +104,7 @@ async fn open_and_listen(config: Config) -> Result<Store, StartError> {
         dead_after: config.dead_after,
         voters_max: config.voters_max,
         is_negligible: config.is_negligible,
-        dialer: Box::new(dialer),
+        dialer: Box::new(dialer.clone()),
         own_address: OwnAddress::new(config.advertise, listener_address),
         peers: config.peers,
         orchestrator: config.orchestrator,
@@ -114,6 +116,7 @@ async fn open_and_listen(config: Config) -> Result<Store, StartError> {
         stop: stop.clone(),
     };
     let (node, cluster) = assemble(opened, environment).await?;
+    node.spare_links.get_or_init(|| node.links.with_dialer(Box::new(LocalDialer(dialer))));
 
     let kinship =
         attesting.map(|orchestrator| Kinship { node: Arc::clone(&node), keyring: Arc::clone(&keyring), orchestrator });
@@ -306,6 +309,7 @@ impl NodeParts {
             )),
             freshness,
             quorum: Arc::new(Quorum::new()),
+            watchdog: Arc::new(Watchdog::new()),
             data_dir,
             log: storage.log,
             view: storage.view,
@@ -318,6 +322,7 @@ impl NodeParts {
             lock: Mutex::new(storage.lock),
             own_address,
             links,
+            spare_links: OnceLock::new(),
             levels,
             diverged: DivergedPeers::default(),
             topics: Topics::default(),

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use super::Store;
 use crate::node::Stopped;
 use crate::peer::{
-    Answer, AppendForm, Credentials, Envelope, Handler, Hello, Levels, Links, Messages, Names, Refusal, Spawner,
-    Strangers, StreamAnswer, TlsDialer, Transfers, serve,
+    Answer, AppendForm, Credentials, Envelope, Handler, Hello, Levels, Messages, Names, Refusal, Spawner, Strangers,
+    StreamAnswer, TlsDialer, Transfers, serve,
 };
 use crate::runtime::TaskTracker;
 use crate::types::call::STORE_STOPPED;
@@ -54,8 +54,7 @@ impl Store {
             tracker: tracker.clone(),
             stop: stop.clone(),
         };
-        let links =
-            Links::new(Box::new(dialer), Arc::clone(&node.identity), Arc::clone(&node.book), Arc::clone(&node.levels));
+        let links = node.links.with_dialer(Box::new(dialer));
         let refuser = Refuser {
             refusal: Refusal::Unable { reason: format!("{STORE_STOPPED}{reason}") },
             levels: Arc::clone(&node.levels),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::types::id::{ClusterId, LeaseId, Revision};
+use crate::types::id::{ClusterId, LeaseId, NodeId, Revision};
 use crate::types::key::Key;
 use crate::types::txn::{Op, OpResult, Txn, TxnOutcome};
 
@@ -112,6 +112,11 @@ pub(crate) enum Command {
         ttl_ms: u64,
         cluster: ClusterId,
     },
+    /// Record that a user has removed this node, or delete that record. From feature level 10.
+    SetRemoved {
+        node: NodeId,
+        is_removed: bool,
+    },
 }
 
 impl Command {
@@ -125,6 +130,8 @@ impl Command {
             | Self::LeaseTimeOut { .. }
             | Self::TrimHistory { .. }
             | Self::LeaveGap => true,
+            // A node must be removable while the disk is nearly full, and the record is small.
+            Self::SetRemoved { .. } => true,
             // Forgetting the parts makes room.
             Self::RestoreAbort { .. } => true,
             Self::RestoreBegin { .. } | Self::RestorePart { .. } | Self::RestoreEnd { .. } => false,
@@ -143,6 +150,7 @@ impl Command {
             | Self::TrimHistory { .. }
             | Self::LeaveGap
             | Self::RaiseLevel { .. }
+            | Self::SetRemoved { .. }
             | Self::RestoreBegin { .. }
             | Self::RestoreEnd { .. }
             | Self::RestoreAbort { .. } => 32,
@@ -223,6 +231,8 @@ pub(crate) enum Reply {
     Level {
         level: u8,
     },
+    /// The record of a removed node is written or deleted.
+    RemovedSet,
 }
 
 impl Reply {
@@ -240,6 +250,7 @@ impl Reply {
             | Self::LeaseKept
             | Self::HistoryTrimmed { .. }
             | Self::GapLeft
+            | Self::RemovedSet
             | Self::Level { .. } => 0,
             Self::Restore(RestoreReply::InUse { key }) => key.as_str().len(),
             Self::Restore(_) => 0,

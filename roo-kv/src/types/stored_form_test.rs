@@ -75,6 +75,7 @@ fn commands() {
         (Command::TrimHistory { below: revision }, "0909"),
         (Command::LeaveGap, "0a"),
         (Command::RaiseLevel { level: 2, marked: [5, 300].into() }, "0b020205ac02"),
+        (Command::SetRemoved { node: crate::NodeId(300), is_removed: true }, "0dac0201"),
     ] {
         is_stored_as(&command, bytes);
     }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -67,6 +67,7 @@ pub(super) struct Shared {
     pub(super) is_slow: AtomicBool,
     pub(super) sync_times: SyncTimes,
     waiting_bytes: AtomicUsize,
+    settled_batches: AtomicU64,
     settled: Notify,
 }
 
@@ -79,6 +80,7 @@ impl Shared {
     /// So much was written, or has failed.
     pub(super) fn settle(&self, bytes: usize) {
         self.waiting_bytes.fetch_sub(bytes, Ordering::AcqRel);
+        self.settled_batches.fetch_add(1, Ordering::Relaxed);
         self.settled.notify_waiters();
     }
 }
@@ -126,6 +128,7 @@ impl Wal {
             is_slow: AtomicBool::new(true),
             sync_times: SyncTimes::default(),
             waiting_bytes: AtomicUsize::new(0),
+            settled_batches: AtomicU64::new(0),
             settled: Notify::new(),
         });
         let (sender, jobs) = mpsc::unbounded_channel();
@@ -265,6 +268,11 @@ impl Wal {
     /// Whether nothing waits to be written.
     pub(crate) fn is_idle(&self) -> bool {
         self.0.shared.waiting_bytes.load(Ordering::Acquire) == 0
+    }
+
+    /// How many batches were written, or have failed.
+    pub(crate) fn settled_batches(&self) -> u64 {
+        self.0.shared.settled_batches.load(Ordering::Relaxed)
     }
 
     /// Whether there was no room on the disk for the last write. It is tried again until there is.

@@ -14,6 +14,9 @@ use crate::model::check::Check;
 const OF_ROUTES_MAX: usize = 100;
 const OF_ROUTES_TTL: Duration = Duration::from_hours(24);
 
+/// The subject of the problem of a node that has closed the proxy's ports.
+pub(crate) const CLOSED_PORTS: &str = "ports";
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct TaskProblem {
     /// The routes that have it. If there are none, the node has it, and `message` follows the node's name.
@@ -45,6 +48,12 @@ impl Problems {
     /// Returns whether there was a problem.
     pub(crate) fn clear(&self, check: Check, subject: &str) -> bool {
         self.0.lock().remove(&(check, subject.to_owned())).is_some()
+    }
+
+    /// Whether the node has closed the proxy's ports because of its disk, or waits for a restore or a file before it opens them.
+    pub(crate) fn keep_ports_closed(&self) -> bool {
+        let all = self.0.lock();
+        all.contains_key(&(Check::Disk, CLOSED_PORTS.to_owned())) || all.contains_key(&(Check::Node, String::new()))
     }
 
     pub(crate) fn list(&self) -> Vec<(Id, TaskProblem)> {

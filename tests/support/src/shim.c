@@ -4,6 +4,7 @@
  *
  *  - CLOCK_REALTIME runs ahead or behind; the monotonic clock stays true, as it does on real machines;
  *  - fsync and fdatasync take longer, do not return, or fail;
+ *  - pwrite does not return, as on a frozen file system;
  *  - connections to loopback come from the node's own address, by which the links know who dials.
  */
 #define _GNU_SOURCE
@@ -30,6 +31,7 @@ struct control {
     int64_t syncs;
     int64_t dials;
     int64_t sync_fails;
+    int64_t frozen;
 };
 
 static volatile struct control idle;
@@ -39,12 +41,14 @@ static in_addr_t own_address;
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 static int (*real_fsync)(int);
 static int (*real_fdatasync)(int);
+static ssize_t (*real_pwrite64)(int, const void *, size_t, off64_t);
 static int (*real_connect)(int, const struct sockaddr *, socklen_t);
 
 __attribute__((constructor)) static void begin(void) {
     real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
     real_fsync = dlsym(RTLD_NEXT, "fsync");
     real_fdatasync = dlsym(RTLD_NEXT, "fdatasync");
+    real_pwrite64 = dlsym(RTLD_NEXT, "pwrite64");
     real_connect = dlsym(RTLD_NEXT, "connect");
     const char *address = getenv("CHAOS_ADDRESS");
     if (address) own_address = inet_addr(address);
@@ -107,6 +111,12 @@ int fsync(int file) {
 
 int fdatasync(int file) {
     return pass() ? -1 : real_fdatasync(file);
+}
+
+ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t offset) {
+    struct timespec moment = {0, 5000000};
+    while (control->frozen > 0) nanosleep(&moment, NULL);
+    return real_pwrite64(file, bytes, count, offset);
 }
 
 int connect(int socket, const struct sockaddr *to, socklen_t length) {

@@ -18,6 +18,7 @@ enum Field {
     Syncs,
     Dials,
     SyncFails,
+    Frozen,
 }
 
 /// Compiles the library into `dir`.
@@ -71,6 +72,11 @@ impl Control {
     /// Lets every sync fail, until told otherwise.
     pub fn break_disk(&self, broken: bool) -> Result<()> {
         self.write(Field::SyncFails, broken.into())
+    }
+
+    /// Lets no positioned write return, until told otherwise. The store writes its log that way.
+    pub fn freeze_disk(&self, frozen: bool) -> Result<()> {
+        self.write(Field::Frozen, frozen.into())
     }
 
     /// How many syncs the node has begun.

@@ -15,7 +15,7 @@ use super::targets::Targets;
 use crate::cluster::attest::Orchestrator;
 use crate::cluster::diagnostics::Diagnostics;
 use crate::cluster::lone_leader;
-use crate::cluster::membership::{Belonging, Words};
+use crate::cluster::membership::{Absence, Belonging, Words, removals};
 use crate::node::foreign::Meeting;
 use crate::node::join_policy::Clearance;
 use crate::node::{Ending, Node};
@@ -119,7 +119,7 @@ impl Former {
         if standing.cluster().is_some() {
             if std::mem::take(&mut self.is_new) {
                 // Whoever took it in has said so by that.
-                self.words.hear(true, self.node.member_state.dead_after, Instant::now());
+                self.words.hear_member(Instant::now());
             }
             self.keep_in_touch().await;
             return if self.node.raft.leader().is_some() { MEMBER_PAUSE } else { FORMING_PAUSE };
@@ -264,6 +264,7 @@ impl Former {
             silent,
             other_secret,
             size,
+            is_size_given: told || clearance.expect() > 0,
             settled: told || self.targets.unchanged_for() >= stability_needed(self.by_name, size, self.start_delay),
             by_turn: self.orchestrator.is_none(),
         }
@@ -383,7 +384,7 @@ impl Former {
     async fn keep_membership(&mut self, targets: &[String]) {
         let node = Arc::clone(&self.node);
         if node.raft.has_recent_quorum() {
-            self.words.hear(true, node.member_state.dead_after, Instant::now());
+            self.words.hear_member(Instant::now());
             // It may have been taken in again and come to lead since it last asked.
             node.member_state.excluded.store(false, Ordering::Relaxed);
             node.member_state.was_removed.store(false, Ordering::Relaxed);
@@ -399,7 +400,13 @@ impl Former {
             // Any message of a cluster gives a joining node its ID. Until it has a log, it may not have been added at all.
             self.words = Words::default();
         }
-        let belonging = self.words.hear(member, node.member_state.dead_after, Instant::now());
+        let belonging = if member {
+            self.words.hear_member(Instant::now());
+            Belonging::Member
+        } else {
+            let Some(absence) = self.ask_absence(targets).await else { return };
+            self.words.hear_absent(absence, Instant::now())
+        };
         node.member_state.excluded.store(belonging != Belonging::Member, Ordering::Relaxed);
         node.member_state.was_removed.store(belonging == Belonging::StayOut, Ordering::Relaxed);
         match belonging {
@@ -418,6 +425,18 @@ impl Former {
                     tracing::debug!("cannot rejoin the cluster yet");
                 }
             }
+        }
+    }
+
+    /// Asks why this node is no member. `None` if no member answers.
+    async fn ask_absence(&self, targets: &[String]) -> Option<Absence> {
+        if self.node.levels.cluster() < removals::LEVEL {
+            return Some(Absence::Unknown { dead_after: self.node.member_state.dead_after });
+        }
+        match self.ask_cluster(targets, || Ask::WasRemoved).await? {
+            (_, Answer::WasRemoved(true)) => Some(Absence::Requested),
+            (_, Answer::WasRemoved(false)) => Some(Absence::NotRequested),
+            _ => None,
         }
     }
 

@@ -95,9 +95,12 @@ impl Departure {
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                // Unreachable voters would outnumber the rest. They join again when they are restarted.
+                // Unreachable voters would outnumber the rest. They join again when they are back.
                 Err(error @ Error::Membership(ChangeError::QuorumAtRisk { .. })) => {
-                    self.remove(self.unreachable_voter().await.ok_or(error)?).await?;
+                    let voter = self.unreachable_voter().await.ok_or(error)?;
+                    self.remove(voter).await?;
+                    // No user has asked for this removal.
+                    drop(self.membership.removals.forget(voter).await);
                 }
                 removed => return removed.map(|()| true),
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
+use super::removals::Removals;
 use crate::node::advertise::OwnAddress;
 use crate::node::{Lifecycle, Node, RaftHandle};
 use crate::peer::address_book::AddressBook;
@@ -32,6 +33,7 @@ pub(crate) struct MembershipManager {
     pub(super) own_address: Arc<OwnAddress>,
     pub(super) book: Arc<AddressBook>,
     pub(super) stalls: Arc<Stalls>,
+    pub(crate) removals: Removals,
     /// A member that is silent for this long is removed; `None`: never.
     pub(super) dead_after: Option<Duration>,
     /// How many members vote at most.
@@ -51,6 +53,7 @@ impl MembershipManager {
             own_address: Arc::clone(&node.own_address),
             book: Arc::clone(&node.book),
             stalls,
+            removals: Removals::new(node),
             dead_after: node.member_state.dead_after,
             voters_max,
             changing: tokio::sync::Mutex::default(),

@@ -7,10 +7,12 @@ use tokio::time::Instant;
 use super::MembershipManager;
 use super::execute::{COMMIT_TIMEOUT, TRANSFER_TIMEOUT};
 use super::facts::Facts;
+use super::manager::MembershipState;
 use super::plan::{Step, plan};
 use crate::node::RETRY_PAUSE;
 use crate::peer::{Answer, Ask, LinkError};
 use crate::types::error::Error;
+use crate::types::id::NodeId;
 use crate::types::membership::{ChangeAnswer, ChangeError, MemberChange};
 
 /// How long a request is retried, across elections and other changes.
@@ -80,7 +82,27 @@ impl MembershipManager {
 
         // A leader that is to be removed or demoted only transfers the leadership. The caller then asks the new leader.
         let is_preparation = matches!(step, Step::HandOver { .. }) && !matches!(change, MemberChange::Transfer { .. });
-        let has_succeeded = self.execute(&facts, &step).await;
+        let has_succeeded = match change {
+            MemberChange::Remove { node, .. } if !is_preparation => self.remove(node, &facts, &step).await,
+            _ => self.execute(&facts, &step).await,
+        };
         if has_succeeded && !is_preparation { ChangeAnswer::Done } else { ChangeAnswer::NotNow }
+    }
+
+    /// The record comes first, because `node` asks for it as soon as it is no member. Returns whether `step` has succeeded.
+    async fn remove(&self, node: NodeId, facts: &Facts, step: &Step) -> bool {
+        if self.removals.record(node).await.is_err() {
+            return false;
+        }
+
+        let has_succeeded = self.execute(facts, step).await;
+        // A change that is still in the log may yet be committed.
+        if !has_succeeded
+            && matches!(self.membership_state(), MembershipState::Stable)
+            && self.raft.member(node).is_some()
+        {
+            drop(self.removals.forget(node).await);
+        }
+        has_succeeded
     }
 }

@@ -15,6 +15,17 @@ pub(crate) enum Belonging {
     StayOut,
 }
 
+/// Why this node is no member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Absence {
+    /// The cluster has recorded a `roo node remove` for this node.
+    Requested,
+    /// The node was silent for too long, or the other nodes were restored from a time before it joined.
+    NotRequested,
+    /// The cluster's feature level is too low for such records. A member that is silent for `dead_after` is removed.
+    Unknown { dead_after: Option<Duration> },
+}
+
 /// What the leader has said so far.
 #[derive(Debug, Default)]
 pub(crate) struct Words {
@@ -23,16 +34,21 @@ pub(crate) struct Words {
 }
 
 impl Words {
-    /// The leader said whether this node is a member. `dead_after`: how long a member may be silent before it is removed.
-    ///
-    /// Whoever is removed for its silence has not talked to the leader for that long. One that has, was removed by hand.
-    pub(crate) fn hear(&mut self, member: bool, dead_after: Option<Duration>, now: Instant) -> Belonging {
-        if member {
-            *self = Self { last_member: Some(now), stays_out: false };
-            return Belonging::Member;
-        }
-        let lately = |at: Instant| dead_after.is_none_or(|silence| now.duration_since(at) < silence);
-        self.stays_out |= self.last_member.is_some_and(lately);
+    pub(crate) fn hear_member(&mut self, now: Instant) {
+        *self = Self { last_member: Some(now), stays_out: false };
+    }
+
+    /// A process that has never been a member was started after the removal, so it always joins again.
+    pub(crate) fn hear_absent(&mut self, absence: Absence, now: Instant) -> Belonging {
+        let Some(last_member) = self.last_member else { return Belonging::JoinAgain };
+        self.stays_out = match absence {
+            Absence::Requested => true,
+            Absence::NotRequested => false,
+            // A node that has talked to the leader lately cannot have been removed for its silence.
+            Absence::Unknown { dead_after } => {
+                self.stays_out || dead_after.is_none_or(|silence| now.duration_since(last_member) < silence)
+            }
+        };
         if self.stays_out { Belonging::StayOut } else { Belonging::JoinAgain }
     }
 }
@@ -41,27 +57,36 @@ impl Words {
 mod tests {
     use super::*;
 
-    const DEAD: Option<Duration> = Some(Duration::from_secs(600));
+    const UNKNOWN: Absence = Absence::Unknown { dead_after: Some(Duration::from_secs(600)) };
+
+    fn member_at(now: Instant) -> Words {
+        let mut words = Words::default();
+        words.hear_member(now);
+        words
+    }
 
     #[test]
-    fn one_that_was_away_joins_again_and_one_that_was_removed_by_hand_stays_out() {
+    fn only_a_recorded_removal_keeps_a_node_out_whatever_its_clock_says() {
+        let start = Instant::now();
+        for seconds in [0, 10_000] {
+            let now = start + Duration::from_secs(seconds);
+            assert_eq!(member_at(start).hear_absent(Absence::Requested, now), Belonging::StayOut);
+            assert_eq!(member_at(start).hear_absent(Absence::NotRequested, now), Belonging::JoinAgain);
+        }
+        assert_eq!(Words::default().hear_absent(Absence::Requested, start), Belonging::JoinAgain, "after a restart");
+    }
+
+    #[test]
+    fn without_records_the_time_since_the_last_contact_decides() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut restarted = Words::default();
-        assert_eq!(restarted.hear(false, DEAD, at(0)), Belonging::JoinAgain);
-        assert_eq!(restarted.hear(true, DEAD, at(1)), Belonging::Member);
+        assert_eq!(member_at(start).hear_absent(UNKNOWN, at(600)), Belonging::JoinAgain);
 
-        let mut cut_off = Words::default();
-        assert_eq!(cut_off.hear(true, DEAD, at(0)), Belonging::Member);
-        assert_eq!(cut_off.hear(false, DEAD, at(600)), Belonging::JoinAgain);
+        let mut by_hand = member_at(start);
+        assert_eq!(by_hand.hear_absent(UNKNOWN, at(2)), Belonging::StayOut);
+        assert_eq!(by_hand.hear_absent(UNKNOWN, at(10_000)), Belonging::StayOut, "however long it runs");
 
-        let mut by_hand = Words::default();
-        assert_eq!(by_hand.hear(true, DEAD, at(0)), Belonging::Member);
-        assert_eq!(by_hand.hear(false, DEAD, at(2)), Belonging::StayOut);
-        assert_eq!(by_hand.hear(false, DEAD, at(10_000)), Belonging::StayOut, "however long it runs");
-
-        let mut never = Words::default();
-        assert_eq!(never.hear(true, None, at(0)), Belonging::Member);
-        assert_eq!(never.hear(false, None, at(10_000)), Belonging::StayOut, "nobody else removes it");
+        let never = Absence::Unknown { dead_after: None };
+        assert_eq!(member_at(start).hear_absent(never, at(10_000)), Belonging::StayOut, "nobody else removes it");
     }
 }

@@ -51,8 +51,8 @@ impl Monitor {
         findings.extend(nodes(&self.store, &statuses.nodes, status.is_ready()));
         // Without a quorum no node is current, and that is reported above.
         let reported = statuses.nodes.answered.iter().flat_map(|(_, findings)| findings);
-        findings
-            .extend(reported.filter(|it| it.check != Check::Node || status.is_ready()).cloned().map(with_restored_id));
+        let is_shown = |it: &&Finding| it.check != Check::Node || it.subject.is_none() || status.is_ready();
+        findings.extend(reported.filter(is_shown).cloned().map(with_restored_id));
         findings.extend(self.unpublished_ports().iter().map(super::doctor::UnpublishedPort::finding));
         findings.extend(self.store_quota());
         let (of_routes, named_services) = statuses.findings(selection);
@@ -113,7 +113,8 @@ impl Monitor {
     pub(super) fn own_findings(&self, selection: &Selection) -> Vec<Finding> {
         let status = self.store.status();
         let node = Node::own(&status);
-        let mut findings: Vec<Finding> = self.own_disk(&status).into_iter().chain(not_current(&status)).collect();
+        let mut findings: Vec<Finding> = self.own_disk(&status).into_iter().collect();
+        findings.extend(not_current(&status, self.is_closed()));
         findings.extend(self.data_findings(&status));
         if let Some(error) = self.swarm.as_ref().and_then(SwarmState::error) {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
@@ -220,9 +221,10 @@ pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bo
     })
 }
 
-fn not_current(status: &Status) -> Option<Finding> {
+fn not_current(status: &Status, is_closed: bool) -> Option<Finding> {
     (!status.is_ready()).then(|| {
-        let message = format!("{} is not current, so it may serve outdated routes", Node::own(status));
+        let effect = if is_closed { "and serves no requests" } else { "so it may serve outdated routes" };
+        let message = format!("{} is not current, {effect}", Node::own(status));
         Finding::new(Check::Node, Error, message, CURRENT_FIX).about(status.node_id)
     })
 }
@@ -249,7 +251,7 @@ fn nodes(store: &Store, answers: &NodeResponses<Vec<Finding>>, has_quorum: bool)
             // A removal is a write. Without a quorum, the node's wait has the fix.
             let removal =
                 if has_quorum { format!("; if it is gone, `roo node remove {}`", node.id) } else { String::new() };
-            let fix = format!("start it, or check the network with `roo doctor`{removal}");
+            let fix = format!("start it, or check its disk and the network with `roo doctor` on that node{removal}");
             // A node that still answers heartbeats is only slow.
             Finding::new(
                 Check::Node,

@@ -17,12 +17,23 @@ impl Monitor {
                 let message = format!("this node's store has stopped: {reason}");
                 return Some(Finding::new(Check::Quorum, Error, message, "read the node's log, then restart it"));
             }
+            Phase::NoLeader if self.is_closed() => {
+                "this node serves no requests, and routes and certificates cannot change; it"
+            }
             Phase::NoLeader => "requests are served, but routes and certificates cannot change; this node",
+            Phase::Forming { .. } if self.store.was_removed() => "this node has closed the proxy's ports; it",
             Phase::Forming { .. } if status.leader.is_some() => "this node is not current; it",
             _ => "this node is not in a cluster yet; it",
         };
         let wait = self.store.wait()?;
         Some(Finding::new(Check::Quorum, Error, format!("{state} waits for {}", wait.reason()), wait.fix()))
+    }
+
+    /// Whether the proxy has closed its ports, or has not opened them yet.
+    pub(super) fn is_closed(&self) -> bool {
+        self.problems.keep_ports_closed()
+            || self.store.was_removed()
+            || self.store.serving_revision().borrow().is_none()
     }
 
     /// An error if this is a cluster on Swarm, and no node follows the labels of services.

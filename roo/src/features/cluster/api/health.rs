@@ -40,7 +40,7 @@ fn readiness(
     let store = match phase {
         Phase::Ready => Ok("member of a cluster with a leader".to_owned()),
         Phase::Forming { waiting_for } => Err(waiting_for.clone()),
-        Phase::NoLeader => Err(format!("no leader is known; requests are served from the last known routes; {advice}")),
+        Phase::NoLeader => Err(format!("no leader is known, so routes cannot change; {advice}")),
         Phase::Failed { reason } => Err(reason.clone()),
     };
     let in_memory = |is_loaded| if is_loaded { Ok("loaded".to_owned()) } else { Err("not loaded yet".to_owned()) };

@@ -7,12 +7,12 @@ use std::time::Duration;
 use roo_kv::Store;
 use roo_proxy::Control;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::missed_changes::{self, Missed};
 use crate::context::Context;
-use crate::context::problems::{Problems, TaskProblem};
+use crate::context::problems::{CLOSED_PORTS, Problems, TaskProblem};
 use crate::features::routes::RouteCache;
 use crate::model::check::Check;
 
@@ -27,8 +27,11 @@ const PEER_INTERVAL: Duration = Duration::from_millis(500);
 const REMOVED: &str = "it was removed from the cluster";
 const CANNOT_STORE: &str = "it cannot store entries, while the other nodes have a leader";
 const ROUTES_CHANGED: &str = "it cannot store entries, and a route or a policy has changed";
-/// The subject of the finding about closed ports.
-const PORTS: &str = "ports";
+
+const REPAIR_FIX: &str =
+    "repair its disk or free space on it; the node serves again once it has caught up with a leader";
+const QUORUM_FIX: &str = "start the other nodes; this node serves again once it has caught up with a leader. To serve its \
+                          outdated routes without them, restart this node";
 
 /// Returns why the proxy's ports must be closed, while they must. Cancels `is_checked` once the routes are not known
 /// to be outdated.
@@ -76,6 +79,7 @@ impl NodeHealth {
         let Self { store, control, .. } = self;
         let mut status_changes = store.status_changes();
         let mut former = None;
+        let mut last_open = Instant::now();
         loop {
             let is_alone = {
                 let status = status_changes.borrow_and_update();
@@ -85,8 +89,9 @@ impl NodeHealth {
             let cannot_store = store.cannot_store();
             let missed = if cannot_store { missed_changes::ask(store, &self.routes).await } else { Missed::Nothing };
 
-            let outdated = self.update_outdated(missed);
+            let outdated = self.update_outdated(missed, last_open);
             if outdated.is_none() {
+                last_open = Instant::now();
                 self.is_checked.cancel();
             }
 
@@ -104,7 +109,7 @@ impl NodeHealth {
             }
 
             if is_alone && has_quorum && cause.is_none() {
-                // A ready node without other members is its own quorum.
+                // A ready node without other members is its own quorum, and cannot miss a change.
                 drop(status_changes.changed().await);
             }
             let interval = match (cannot_store, has_quorum) {
@@ -116,28 +121,38 @@ impl NodeHealth {
         }
     }
 
-    /// Once the routes are outdated, they stay so until the node is current, even if its peers become unreachable.
-    fn update_outdated(&self, missed: Missed) -> Option<&'static str> {
+    /// Once the routes are outdated, they stay so until the node has caught up, even if its peers become unreachable.
+    fn update_outdated(&self, missed: Missed, last_open: Instant) -> Option<&'static str> {
+        // For some seconds after it has missed a change, a node is still ready by an earlier read.
+        let has_caught_up =
+            || self.store.status().is_ready() && self.store.staleness().is_some_and(|age| age < last_open.elapsed());
         let before = *self.outdated.borrow();
         let now = match missed {
             _ if self.store.was_removed() => Some(REMOVED),
             Missed::Removal => Some(REMOVED),
             Missed::RouteChange => Some(ROUTES_CHANGED),
-            _ => before.filter(|_| self.store.cannot_store() || !self.store.status().is_ready()),
+            _ => before.filter(|_| self.store.cannot_store() || !has_caught_up()),
         };
-        if now == before {
-            return now;
-        }
 
-        // A removed node says so in its status.
-        if let Some(cause) = now.filter(|cause| *cause != REMOVED) {
-            let message = format!("has closed the proxy's ports, because {cause}");
-            let fix = "repair its disk or free space on it; the node then serves again by itself";
-            let problem = TaskProblem { is_error: true, message, fix, ..TaskProblem::default() };
-            self.problems.set(Check::Disk, PORTS, problem);
+        // A node that a user has removed says so in its status.
+        if let Some(cause) = now.filter(|_| !self.store.was_removed()) {
+            self.report_closed_ports(cause);
         }
-        self.outdated.send_replace(now);
+        if now != before {
+            self.outdated.send_replace(now);
+        }
         now
+    }
+
+    fn report_closed_ports(&self, cause: &str) {
+        let is_repaired = !self.store.cannot_store() && !self.store.status().disk_full;
+        let (message, fix) = if is_repaired {
+            ("has closed the proxy's ports, because it has missed changes and has not caught up".to_owned(), QUORUM_FIX)
+        } else {
+            (format!("has closed the proxy's ports, because {cause}"), REPAIR_FIX)
+        };
+        let problem = TaskProblem { is_error: true, message, fix, ..TaskProblem::default() };
+        self.problems.set(Check::Disk, CLOSED_PORTS, problem);
     }
 }
 
