@@ -661,3 +661,25 @@ fn the_longest_idle_timeout_of_a_body_holds() {
         assert_eq!(import.document["routes"]["shop.test"]["body_timeout"], expected, "{timeouts}");
     }
 }
+
+#[test]
+fn a_second_root_before_a_script_gives_a_warning() {
+    let script = "fastcgi_pass 127.0.0.1:9000; fastcgi_param SCRIPT_FILENAME $document_root/index.php;";
+    for (assets, is_warned) in [("/srv/site/api", true), ("/srv/other", true), ("/srv/site", false)] {
+        let import = server(&format!(
+            "root /srv/site; location / {{ try_files $uri @assets; }}
+             location @assets {{ root {assets}; try_files $uri @front; }}
+             location @front {{ root /srv/site/api; {script} }}"
+        ));
+        assert_eq!(import.warnings.concat().contains("another directory"), is_warned, "{assets}: {import:?}");
+    }
+}
+
+#[test]
+fn a_refused_test_names_its_lookahead() {
+    for (map, test) in [("", "$http_user_agent ~ ^a(?!b)"), ("map $http_user_agent $old { ~^a(?!b) 1; }", "$old")] {
+        let site = format!("{map} server {{ listen 443 ssl; location / {{ if ({test}) {{ return 404; }} {PASS} }} }}");
+        let errors = nginx(&site).unwrap().errors.concat();
+        assert!(errors.contains("^a(?!b)") && errors.contains("lookarounds"), "{errors}");
+    }
+}

@@ -29,6 +29,7 @@ const JOINED_FIELDS: [&str; 5] = ["fastcgi", "files", "headers", "rewrite", INTE
 
 const DIFFERENT_HEADERS: &str =
     "leads to locations with different response headers, of which Roo sends one set; make them the same";
+const OTHER_DIRECTORY: &str = "falls back to another directory, which Roo does not; move the file";
 const NOT_SUPPORTED: &str =
     "has a fallback for missing files that Roo lacks; use a file, a script, or an upstream for the same path";
 
@@ -125,6 +126,10 @@ impl State<'_> {
             document = scripts.split('|').fold(document, admit_script);
         }
         if rule::is_php(second) {
+            // The rule has one directory for files, and only its scripts can be in another.
+            if root(second) != root(first) && theirs.iter().any(|item| !item.contains(".php")) {
+                warn(OTHER_DIRECTORY);
+            }
             for item in theirs.iter_mut().filter(|item| item.contains(".php")) {
                 let script = &item[..item.find(".php").unwrap_or_default() + 4];
                 let (start, script) = script.strip_prefix(PATH).map_or(("^", script), |end| ("", end));
@@ -188,7 +193,7 @@ impl State<'_> {
         let below = root(second).zip(root(first)).and_then(|(theirs, own)| theirs.strip_prefix(own));
         let below = below.filter(|it| it.is_empty() || it.starts_with('/'));
         if below.is_none() && !theirs.is_empty() {
-            self.context.warn(cause.fault("falls back to another directory, which Roo does not; move the file"));
+            self.context.warn(cause.fault(OTHER_DIRECTORY));
         }
 
         theirs.retain(|item| !item.contains(".php") && (item != DIRECTORY || below == Some("")));

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::{is_cosmetic_only, words};
 use crate::condition::{Condition, NEVER};
 use crate::nginx::State;
-use crate::nginx::locations::{ACME_PATH, expression};
+use crate::nginx::locations::{ACME_PATH, expression, unsupported_expression};
 use crate::nginx::syntax::{Directive, named};
 use crate::pattern::{self, Pattern};
 use crate::template::{Piece, Template};
@@ -49,19 +49,36 @@ impl State<'_> {
             return Ok(condition);
         }
 
-        self.skip_untestable(step, words.first().unwrap_or(&""))?;
+        self.skip_untestable(step, &words)?;
         Ok(NEVER)
     }
 
-    /// Leaves out the block of an `if` whose `subject` Roo cannot test. Fails if the block decides anything.
-    fn skip_untestable(&mut self, step: &Directive, subject: &str) -> Result<(), String> {
-        let fault = format!("tests {}, which Roo cannot", quoted(subject));
+    /// The first expression that Roo cannot match, in the test itself or in the `map` that defines its subject.
+    fn unmatchable_expression(&self, words: &[&str]) -> Option<String> {
+        let own = match *words {
+            [_, operator, value] if operator.contains('~') => Some(value),
+            _ => None,
+        };
+        let variable = words.first()?.trim_start_matches('$').to_ascii_lowercase();
+        let entries = self.http.definition("map", &variable).into_iter().flat_map(|map| &map.block);
+        let of_map = entries.filter_map(|entry| Some(entry.name.strip_prefix('~')?.trim_start_matches('*')));
+        own.into_iter().chain(of_map).find(|regex| self.context.patterns.get(regex).is_none()).map(str::to_owned)
+    }
+
+    /// Leaves out the block of an `if` whose test, in `words`, Roo cannot express. Fails if the block decides anything.
+    fn skip_untestable(&mut self, step: &Directive, words: &[&str]) -> Result<(), String> {
+        let unmatchable = self.unmatchable_expression(words);
+        let fault = match &unmatchable {
+            Some(regex) => unsupported_expression(regex),
+            None => format!("tests {}, which Roo cannot", quoted(words.first().unwrap_or(&""))),
+        };
         if !is_cosmetic_only(step) {
             let fix = match step.file_name() {
                 own if own == self.server.file_name() => "remove it".to_owned(),
                 included => format!("remove it, or leave its file out with --ignore {included}"),
             };
-            return Err(step.fault(format!("{fault}; {fix}")));
+            let separator = if unmatchable.is_some() { ", or" } else { ";" };
+            return Err(step.fault(format!("{fault}{separator} {fix}")));
         }
 
         // The block may or may not run, so the values of its variables are unknown from here on.
