@@ -45,6 +45,19 @@ fn the_fallback_of_a_failover_becomes_the_standby_if_its_options_fit() {
 }
 
 #[test]
+fn a_route_has_no_response_timeout_unless_its_transport_has_one() {
+    for (timeout, expected) in [("0s", "7d"), ("90s", "90s")] {
+        let file = json!({ "http": {
+            "routers": { "web": { "rule": "Host(`a.example`)", "tls": {}, "service": "site" } },
+            "services": { "site": { "loadBalancer": { "servers": [{ "url": "http://a:1" }], "serversTransport": "own" } } },
+            "serversTransports": { "own": { "forwardingTimeouts": { "responseHeaderTimeout": timeout } } },
+        } });
+        let conversion = convert_traefik_files(&[file], &LabelSources::default()).unwrap();
+        assert_eq!(conversion.document["routes"]["https://a.example"]["response_timeout"], expected);
+    }
+}
+
+#[test]
 fn an_empty_ip_strategy_limits_each_client() {
     let limit = json!({ "inFlightReq": { "amount": 2, "sourceCriterion": { "ipStrategy": {} } } });
     let file = json!({ "http": { "middlewares": { "few": limit } } });

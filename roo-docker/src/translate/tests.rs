@@ -25,7 +25,8 @@ pub(super) fn service(name: &str, lines: &[&str]) -> Description {
     Description { name: name.to_owned(), service_labels, ..Description::default() }
 }
 
-/// The routes as `rule field=value…`, and all problems. It leaves out `no_inherit`, which has a test of its own.
+/// The routes as `rule field=value…`, and all problems. It leaves out `no_inherit` and the absent response timeout, which have
+/// tests of their own.
 pub(super) fn routes(mut services: Vec<Description>) -> (Vec<String>, Vec<String>) {
     // A router that names no entry point is served on `admin` too, so it exists only where it is used.
     let mut labels = services.iter().flat_map(|service| &service.service_labels);
@@ -42,6 +43,7 @@ pub(super) fn routes(mut services: Vec<Description>) -> (Vec<String>, Vec<String
     problems.extend(more);
     let line = |route: &crate::LabelRoute| {
         let settings = route.settings.iter().filter(|one| one.field != "no_inherit");
+        let settings = settings.filter(|one| one.field != "response_timeout" || one.value.reveal() != "7d");
         let settings = settings.map(|one| format!(" {}={}", one.field, one.value.reveal()).replace('"', ""));
         route.rule() + &settings.collect::<String>()
     };
@@ -53,6 +55,19 @@ const SITE: [&str; 2] = ["r.web.rule=Host(`a.example`)", "r.web.tls=true"];
 
 fn site(lines: &[&str]) -> (Vec<String>, Vec<String>) {
     routes(vec![service("web", &[&SITE, lines].concat())])
+}
+
+#[test]
+fn a_route_has_no_response_timeout_unless_a_label_gives_one() {
+    for (own, expected) in [(&[][..], "7d"), (&["roo.timeout.response=5s"], "5s")] {
+        let mut services = vec![service("web", &[&SITE, own].concat())];
+        let problems = translate(&mut services, &LabelSources { traefik: true, ..LabelSources::default() }).problems;
+        let (services, more) = read_labels(services);
+        assert!(problems.is_empty() && more.is_empty(), "{problems:?} {more:?}");
+
+        let timeout = services[0].routes[0].settings.iter().find(|one| one.field == "response_timeout").unwrap();
+        assert_eq!(timeout.value.reveal(), expected);
+    }
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn a_host_that_caddy_picks_out_of_a_wildcard_has_its_own_rules() {
         json!({ "routes": [{ "match": site, "handle": [proxy] }], "tls_connection_policies": [certificate, {}] }),
     ] {
         let routes = &caddy_server(config).document["routes"];
-        assert_eq!(routes["*.a.test"], "http://app:1");
+        assert_eq!(routes["*.a.test"]["to"], "http://app:1");
         assert!(routes["admin.a.test"].is_object() && routes["admin.a.test"].get("to").is_none(), "{routes}");
     }
 }
@@ -126,7 +126,7 @@ fn what_caddy_has_and_roo_lacks_closes_the_requests_that_reach_it() {
         let import = caddy(&json!([route, proxy]));
         let [admin, rest] = rules(&import)[..] else { panic!("{import:?}") };
         assert!(
-            admin["closed"].is_string() && admin["match"]["regex"] == "(?i)^/admin" && rest == "http://app:1",
+            admin["closed"].is_string() && admin["match"]["regex"] == "(?i)^/admin" && rest["to"] == "http://app:1",
             "{import:?}"
         );
     }
@@ -160,7 +160,7 @@ fn a_pattern_without_an_exact_translation_closes_the_paths_that_it_may_match() {
     ] {
         let import = caddy(&json!([{ "match": [matcher], "handle": [proxy()] }, { "handle": [proxy()] }]));
         assert!(rule_for(&import, "/shop/caf%C3%A9")["closed"].is_string(), "{matcher}: {import:?}");
-        assert_eq!(rule_for(&import, "/other"), "http://app:1", "{matcher}: {import:?}");
+        assert_eq!(rule_for(&import, "/other")["to"], "http://app:1", "{matcher}: {import:?}");
         assert!(import.errors[0].contains("cannot match exactly"), "{import:?}");
     }
     for matcher in
@@ -288,7 +288,7 @@ fn a_site_without_a_host_becomes_the_host_for_unknown_names_on_request() {
     let routes =
         json!([{ "match": [{ "host": ["*.a.test", "localhost"] }], "handle": [refusal] }, { "handle": [proxy()] }]);
     let server = json!({ "listen": [":80"], "routes": routes });
-    assert_eq!(with_hosts(&server, &["*"]).document["routes"]["*:http"], "http://app:1");
+    assert_eq!(with_hosts(&server, &["*"]).document["routes"]["*:http"]["to"], "http://app:1");
     assert!(with_hosts(&server, &[]).warnings.concat().contains("--host '*'"));
 }
 
@@ -418,5 +418,29 @@ fn a_host_gets_every_earlier_route_that_may_match_it() {
         let denial = json!({ "match": sets, "handle": [{ "handler": "static_response", "status_code": 403 }] });
         let import = caddy(&json!([denial, site]));
         assert_eq!(import.document["routes"]["shop.test"]["respond"]["status"], 403, "{sets}");
+    }
+}
+
+#[test]
+fn an_upstream_has_no_response_timeout_unless_its_transport_has_one() {
+    for (transport, expected) in [(json!({}), "7d"), (json!({ "response_header_timeout": 90_000_000_000_u64 }), "90s")]
+    {
+        let mut proxy = proxy();
+        proxy["transport"] = transport;
+        let import = caddy(&json!([{ "match": [{ "host": ["shop.test"] }], "handle": [proxy] }]));
+        assert_eq!(rules(&import)[0]["response_timeout"], expected);
+    }
+}
+
+#[test]
+fn a_refused_matcher_names_its_placeholder() {
+    for (matcher, expected) in [
+        (json!({ "header": { "Authorization": ["Bearer {env.KEY}"] } }), "write {$KEY}"),
+        (json!({ "not": [{ "query": { "key": ["{env.KEY}"] } }] }), "write {$KEY}"),
+        (json!({ "header": { "Origin": ["{http.request.host}"] } }), "the placeholder {http.request.host}"),
+    ] {
+        let inner = json!({ "handler": "subroute", "routes": [{ "match": [matcher], "handle": [proxy()] }] });
+        let import = caddy(&json!([{ "match": [{ "host": ["shop.test"] }], "handle": [inner] }]));
+        assert!(import.errors.concat().contains(expected), "{matcher}: {:?}", import.errors);
     }
 }

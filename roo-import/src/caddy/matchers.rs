@@ -42,10 +42,7 @@ impl State<'_> {
                 let fix = "use no placeholder, and write `.` in `path_regexp` for a letter outside ASCII";
                 self.site.fault(matcher, format!("has a pattern that Roo cannot match exactly; {fix}"))
             }
-            _ => self.site.fault(
-                matcher,
-                "is a matcher that Roo lacks in this form; match by path, method, header, query or client address",
-            ),
+            _ => self.site.fault(matcher, why_unknown(&route["match"], matcher)),
         };
         (written.widened().map(&|leaf| Some(leaf.clone())).unwrap_or(ALWAYS), written.unknown().map(fault))
     }
@@ -160,6 +157,30 @@ impl State<'_> {
             }
         }
     }
+}
+
+/// Why Roo cannot convert the matcher `name` in `sets`, and the fix.
+fn why_unknown(sets: &Value, name: &str) -> String {
+    let placeholder = matches!(name, "header" | "query" | "host").then(|| placeholder_in(sets, name)).flatten();
+    let Some(placeholder) = placeholder else {
+        return "is a matcher that Roo lacks in this form; match by path, method, header, query or client address"
+            .into();
+    };
+    let fix = match placeholder.strip_prefix("env.") {
+        Some(variable) => format!("write {{${variable}}}, which Caddy replaces when it reads the Caddyfile"),
+        None => "write the value itself".to_owned(),
+    };
+    format!("has the placeholder {{{placeholder}}}, which Roo cannot compare with a request; {fix}")
+}
+
+/// The first placeholder, without its braces, in a matcher `name` of `sets`, also inside a `not`.
+fn placeholder_in<'a>(sets: &'a Value, name: &str) -> Option<&'a str> {
+    items(sets).iter().find_map(|set| {
+        let matcher = &set[name];
+        let mut values = texts(matcher).chain(members(matcher).flat_map(|(_, values)| texts(values)));
+        let own = values.find_map(|value| Some(value.split_once('{')?.1.split_once('}')?.0));
+        own.or_else(|| placeholder_in(&set["not"], name))
+    })
 }
 
 fn with_wildcards(value: &str) -> Option<Value> {

@@ -42,6 +42,8 @@ impl State<'_> {
         if let Some(version) = transport.get("proxy_protocol") {
             document["send_proxy"] = version.clone();
         }
+        // Caddy waits for a response without a limit, unless the transport has one.
+        document["response_timeout"] = roo_route::fields::NO_TIMEOUT_TEXT.into();
         let timeouts = [
             ("dial_timeout", "connect_timeout"),
             ("read_timeout", "body_timeout"),

@@ -21,3 +21,8 @@ pub use rows::OIDC_SESSION_MAX;
 pub use schema::schemas;
 pub(crate) use table::default_value;
 pub use table::{all, default_duration, get, root};
+
+/// The longest timeout that a route takes. It stands for none, where a route comes from a proxy that waits without a limit.
+pub const NO_TIMEOUT: std::time::Duration = std::time::Duration::from_hours(7 * 24);
+/// [`NO_TIMEOUT`] as a field's value.
+pub const NO_TIMEOUT_TEXT: &str = "7d";

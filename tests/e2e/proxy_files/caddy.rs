@@ -63,10 +63,13 @@ async fn caddy_adapts_a_caddyfile_and_its_expansions_are_recognised() -> Result<
     let scripts = json!({ "root": "/srv/blog", "follow_links": true, "lookup": lookup, "index": ["index.php"] });
     let page = json!({ "lookup": ["{path}", "/index.html"], "follow_links": true });
     for (key, expected) in [
-        ("shop.test", json!({ "to": "http://localhost:3000", "auth": { "forward": forward } })),
-        ("blog.test", json!({ "to": "fastcgi+unix:/run/php/fpm.sock", "files": scripts })),
+        (
+            "shop.test",
+            json!({ "to": "http://localhost:3000", "auth": { "forward": forward }, "response_timeout": "7d" }),
+        ),
+        ("blog.test", json!({ "to": "fastcgi+unix:/run/php/fpm.sock", "files": scripts, "response_timeout": "7d" })),
         ("app.test", json!({ "to": "file:/srv/app", "files": page })),
-        ("plain.test", json!("http://localhost:3000")),
+        ("plain.test", json!({ "to": "http://localhost:3000", "response_timeout": "7d" })),
     ] {
         ensure!(routes[key] == expected, "{key}: {routes:#}");
     }

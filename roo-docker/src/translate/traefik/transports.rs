@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use roo_route::fields::NO_TIMEOUT_TEXT;
+
 use super::super::{Fields, items};
 use super::declared::{Label, Options, bare_name, duration};
 use super::effects::Effects;
@@ -76,6 +78,9 @@ impl std::str::FromStr for Transports {
 /// Applies the transport that a service names, or else the default one. `declared` are those of the dynamic files. Without
 /// the options that are ignored, a server is trusted less and never more.
 pub(super) fn apply(declared: &BTreeMap<String, Options<'_>>, named: Option<Label<'_>>, effects: &mut Effects) {
+    // Traefik waits for a response without a limit, unless the transport has one.
+    effects.fields.entry("timeout.response".to_owned()).or_insert_with(|| NO_TIMEOUT_TEXT.to_owned());
+
     let name = named.map_or_else(|| "default".to_owned(), |label| bare_name(label.value));
     if let Some(options) = declared.get(&name).filter(|_| named.is_some()) {
         let Some(mut options) = effects.charge_budget(options).map(|()| options.clone()) else { return };
