@@ -33,6 +33,9 @@ pub(crate) trait Downstream {
     /// Keeps the client company while an upstream is waited for; ready if it has hung up.
     fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()>;
 
+    /// Tells whether the upstream has all that it will get of the request.
+    fn set_request_sent(&mut self, _is_sent: bool) {}
+
     /// Passes on a head that is followed by another one, if the client can take it.
     fn interim(&mut self, response: &Response<'_>);
 

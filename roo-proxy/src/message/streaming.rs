@@ -4,13 +4,19 @@ use crate::codec::{Fields, Response};
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
+/// The types whose client may stop reading for minutes.
+pub(crate) const AUDIO_AND_VIDEO: [&str; 2] = ["audio/", "video/"];
+
 /// Whether the `Content-Type` starts with one of `prefixes`.
 pub(crate) fn has_type(fields: &Fields<'_>, prefixes: &[&str]) -> bool {
-    let Some(field) = fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"content-type")) else {
-        return false;
-    };
+    let field = fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"content-type"));
+    field.is_some_and(|field| starts_with_any(field.value, prefixes))
+}
+
+/// Whether a `Content-Type` starts with one of `prefixes`.
+pub(crate) fn starts_with_any(content_type: &[u8], prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| {
-        field.value.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+        content_type.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
     })
 }
 

@@ -11,6 +11,7 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use roo_route::fields::NO_TIMEOUT;
 use tokio::time::Instant;
 
 use super::connection_info::ConnectionInfo;
@@ -180,6 +181,11 @@ impl Activity {
         self.patience.set(Some(others.map_or(patience, |others| others.or(patience))));
     }
 
+    /// Lets the bodies under way stand still for as long as a tunnel: a player stops reading while its buffer is full.
+    pub(crate) fn allow_player_pauses(&self) {
+        self.patience.update(|patience| patience.map(Patience::with_long_pauses));
+    }
+
     /// How long the bodies under way may stand still; no time if there are none.
     pub(crate) fn pause_max(&self) -> Duration {
         self.patience.get().filter(|_| self.exchanges() > 0).map_or(Duration::ZERO, |patience| patience.body)
@@ -325,10 +331,12 @@ impl Activity {
             Phase::Untimed => return None,
             Phase::Response => {
                 let response = Duration::from_millis(self.response.get());
+                // Without a response timeout, a stalled upload would hold the application's worker for ever.
+                let upload = || body().max(if response < NO_TIMEOUT { response } else { timeouts.response });
                 match (self.starved.get(), self.is_request_stream.get()) {
                     (false, _) => response,
-                    (true, false) => response.max(body()),
-                    (true, true) => response.max(body()).max(tunnel()),
+                    (true, false) => upload(),
+                    (true, true) => upload().max(tunnel()),
                 }
             }
             Phase::Idle => timeouts.idle,
@@ -602,6 +610,18 @@ mod tests {
             assert!(!is_over(&activity));
         }
         bench.pass(1).await;
+        assert!(is_over(&activity));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_upload_ends_also_without_a_response_timeout() {
+        let bench = Bench::new();
+        let activity = bench.sweep.activity();
+        activity.await_response(NO_TIMEOUT);
+        bench.pass(3_600).await;
+        assert!(!is_over(&activity));
+        activity.starves(true);
+        bench.pass(60).await;
         assert!(is_over(&activity));
     }
 

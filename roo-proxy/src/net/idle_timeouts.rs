@@ -22,6 +22,11 @@ impl Patience {
         }
     }
 
+    /// Lets a body stand still for as long as a tunnel.
+    pub(crate) fn with_long_pauses(self) -> Patience {
+        Patience { body: self.body.max(self.tunnel), ..self }
+    }
+
     /// As patient as the more patient of both.
     pub(crate) fn or(self, other: Patience) -> Patience {
         Patience { body: self.body.max(other.body), tunnel: self.tunnel.max(other.tunnel) }

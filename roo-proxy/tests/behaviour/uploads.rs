@@ -235,3 +235,30 @@ async fn a_client_is_not_told_to_stop_its_upload_in_a_drain() {
     assert_eq!(client.rest().await, "", "it should end with the drain");
     tokio::time::timeout(SOON, stopping).await.expect("the drain should end by itself").unwrap();
 }
+
+#[tokio::test]
+async fn a_complete_request_is_delivered_although_its_client_has_closed() {
+    let (heard, mut bodies) = unbounded_channel();
+    let upstream = early(heard).await;
+    // Keeps the request in the proxy until the client has closed.
+    let gate = Upstream::listen(|mut socket| async move {
+        read_head(&mut socket).await;
+        tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
+        let _ = socket.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await;
+    })
+    .await;
+    let mut config = roo_proxy::Config::default();
+    config.timeouts.half_closed = SOON;
+    let bench = Bench::with(config);
+    let route = serde_json::json!({ "to": upstream.url(), "auth": { "forward": { "url": gate.url() } } });
+    bench.routes(&[("shop.test:https", route.to_string())]);
+
+    for rest in ["Content-Length: 4\r\n\r\nlast", "Transfer-Encoding: chunked\r\n\r\n4\r\nlast\r\n0\r\n\r\n"] {
+        let mut client = bench.tls("shop.test", &[b"http/1.1"]).await.unwrap();
+        client.write_all(format!("PUT / HTTP/1.1\r\nHost: shop.test\r\n{rest}").as_bytes()).await.unwrap();
+        client.shutdown().await.unwrap();
+        let body = tokio::time::timeout(SOON, bodies.recv()).await.unwrap().unwrap();
+        assert!(body.contains("last"), "{body}");
+    }
+    until("the requests have ended", || bench.control.stats().requests == 0).await;
+}

@@ -109,6 +109,7 @@ impl Attempt<'_> {
         if self.connection.activity.is_response_slow() && self.upload.has_sent_at_most(PROBED_BODY_BYTES_MAX) {
             self.connection.start_probing();
         }
+        client.set_request_sent(self.upload.is_over());
         client.poll_gone(context).map(|()| Err(AttemptError::Gone))
     }
 

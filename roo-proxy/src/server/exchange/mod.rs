@@ -19,13 +19,14 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http::Response;
-use http::header::ALT_SVC;
+use http::header::{ALT_SVC, CONTENT_TYPE};
 use tokio::time::Instant;
 
 use crate::codec::{self, Framing, Request};
 use crate::forward::{Body, FinalHead, Outgoing, PendingResponse, Routed, SendError, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
+use crate::message::streaming;
 use crate::net::buffer::consume;
 use crate::pipeline::{
     PolicyRun, RouteAction, enter_route, failure_reply, has_route_changed, node_health, route_again, route_request,
@@ -335,6 +336,11 @@ impl<D: Responder> Exchange<'_, D> {
         let body = run.as_mut().and_then(|run| run.take_streamed_body());
         if let Some(value) = self.client.local_alt_svc(&response) {
             response.headers_mut().insert(ALT_SVC, value.clone());
+        }
+
+        let content_type = response.headers().get(CONTENT_TYPE);
+        if content_type.is_some_and(|it| streaming::starts_with_any(it.as_bytes(), &streaming::AUDIO_AND_VIDEO)) {
+            self.client.activity.allow_player_pauses();
         }
 
         let is_head = self.request.is_head();

@@ -58,6 +58,7 @@ pub(super) struct BodyKind {
     is_stream: bool,
     is_event_stream: bool,
     is_media: bool,
+    is_audio_or_video: bool,
     may_buffer: bool,
 }
 
@@ -67,7 +68,9 @@ impl BodyKind {
         let is_stream = streaming::is_stream(&response.fields);
         let may_buffer = !is_stream && !streaming::forbids_buffering(&response.fields);
         let is_event_stream = is_stream && streaming::is_event_stream(&response.fields);
-        BodyKind { framing, is_stream, is_event_stream, is_media: streaming::is_media(response), may_buffer }
+        let is_media = streaming::is_media(response);
+        let is_audio_or_video = is_media && streaming::has_type(&response.fields, &streaming::AUDIO_AND_VIDEO);
+        BodyKind { framing, is_stream, is_event_stream, is_media, is_audio_or_video, may_buffer }
     }
 }
 
@@ -78,7 +81,7 @@ struct SlowClient {
     permit: Option<read_ahead::Permit>,
 }
 
-/// The idle timeouts of a response that is a stream.
+/// The idle timeouts of a response that is a stream, audio or video.
 #[derive(Clone, Copy)]
 struct StreamTimeouts {
     /// While the client does not read.
@@ -129,6 +132,9 @@ impl Relay {
         if let Some(StreamTimeouts { silent, .. }) = stream_timeouts.filter(|_| !D::HAS_END_STREAM) {
             connection.activity.allow(silent);
         }
+        if self.kind.is_audio_or_video {
+            connection.activity.allow_player_pauses();
+        }
 
         // Saves reading the clock if nothing has to be waited for.
         record.ended = Some(self.answered);
@@ -172,18 +178,21 @@ impl Relay {
         worker.release(self.upstream, is_complete && self.reusable);
     }
 
-    /// Enables TCP keepalive if it is needed. Returns the timeouts of a stream, unless the route sets a body timeout.
+    /// Enables TCP keepalive if it is needed. Returns `None` if the body timeout applies to both sides.
     fn prepare_timeouts(&mut self, patience: Patience, entry: &Entry) -> Option<StreamTimeouts> {
         // Otherwise the body timeout notices a dead upstream before TCP keepalive would.
         if self.kind.is_stream || patience.body > keepalive::TIMEOUT {
             self.upstream.set_socket_options();
         }
 
+        // A player may pause, but the application must still send.
+        if self.kind.is_audio_or_video {
+            return Some(StreamTimeouts { blocked: patience.with_long_pauses(), silent: patience });
+        }
+
         // A stream may be silent for as long as a WebSocket, but its client must still read.
-        (self.kind.is_stream && entry.route.body_timeout.is_none()).then(|| StreamTimeouts {
-            blocked: patience,
-            silent: Patience { body: patience.body.max(patience.tunnel), ..patience },
-        })
+        (self.kind.is_stream && entry.route.body_timeout.is_none())
+            .then(|| StreamTimeouts { blocked: patience, silent: patience.with_long_pauses() })
     }
 
     /// Runs while the response cannot move. Ready if the client aborts, a timeout expires or the response is evicted.

@@ -40,8 +40,17 @@ pub(super) struct Http1Downstream<'a, S> {
     pub(super) after: AfterResponse,
     /// Saves a read: most responses arrive before the next tick, which checks for a disconnect anyway.
     pub(super) skips_disconnect_check: bool,
-    /// Set once the client has half-closed.
+    /// Set once the client has half-closed, or has left after a complete request.
     pub(super) closed: Option<Closed>,
+    delivery: Delivery,
+}
+
+/// How far the request has come on its way to an upstream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    NotBegun,
+    Sending,
+    Sent,
 }
 
 impl<'a, S: Wire> Http1Downstream<'a, S> {
@@ -61,6 +70,7 @@ impl<'a, S: Wire> Http1Downstream<'a, S> {
             after: AfterResponse::Abort,
             skips_disconnect_check: false,
             closed: None,
+            delivery: Delivery::NotBegun,
         }
     }
 
@@ -73,6 +83,17 @@ impl<'a, S: Wire> Http1Downstream<'a, S> {
         self.body.took(bytes);
         // A length is complete with its last byte, without anything behind it.
         Ok(if self.body.is_end() { More::No } else { More::Yes })
+    }
+
+    /// Whether the request must reach an upstream although its client has left, as the segment of a video encoder must.
+    /// That holds if all of it has arrived, and it does more than ask for a response.
+    fn is_delivery_due(&self) -> bool {
+        let input = &self.connection.input;
+        // If a chunked body only seems complete, its decoder finds that out.
+        let has_arrived = self.body.is_end()
+            || self.body.expects() <= input.len() as u64
+                && (self.request.framing != Framing::Chunked || input.ends_with(b"\n"));
+        has_arrived && self.delivery != Delivery::Sent && !matches!(self.request.method, "GET" | "HEAD")
     }
 
     /// Discards the request body if all of it has arrived. Returns whether it has.
@@ -99,11 +120,13 @@ pub(super) struct Closed {
     /// Bytes that were sent to it before.
     sent: u64,
     timeout: Duration,
+    /// The client cannot be waiting for a response, so only its request is left to send.
+    has_left: bool,
 }
 
 impl Closed {
-    fn new(sent: u64, timeout: Duration) -> Closed {
-        Closed { silence: Box::pin(sleep(timeout)), sent, timeout }
+    fn new(sent: u64, timeout: Duration, has_left: bool) -> Closed {
+        Closed { silence: Box::pin(sleep(timeout)), sent, timeout, has_left }
     }
 
     /// Ready once the client counts as gone; `sent` is what was sent to it until now.
@@ -186,18 +209,33 @@ where
         let (_, sent) = self.connection.client.activity.bytes();
         // What comes early is kept for later, within bounds.
         while self.closed.is_none() && self.connection.input.len() < BUFFER_BYTES / 2 {
-            match ready!(self.connection.poll_read(context)) {
+            let read = ready!(self.connection.poll_read(context));
+            let timeout = self.connection.client.worker.shared.config.timeouts.half_closed;
+            match read {
                 // Over TLS nobody closes one side alone.
                 Ok(0) if self.connection.client.tls.is_none() => {
-                    let timeout = self.connection.client.worker.shared.config.timeouts.half_closed;
-                    self.closed = Some(Closed::new(sent, timeout));
+                    self.closed = Some(Closed::new(sent, timeout, false));
                     self.connection.client.permit.pause();
                 }
+                Ok(0) | Err(_) if self.is_delivery_due() => self.closed = Some(Closed::new(sent, timeout, true)),
                 Ok(0) | Err(_) => return Poll::Ready(()),
                 Ok(_) => {}
             }
         }
-        self.closed.as_mut().map_or(Poll::Pending, |closed| closed.poll_gone(context, sent))
+
+        if self.closed.is_none() || self.delivery == Delivery::Sending && self.is_delivery_due() {
+            // The upstream's own timeout limits how long it may take to read the request.
+            return Poll::Pending;
+        }
+        match &mut self.closed {
+            Some(closed) if !closed.has_left || self.delivery != Delivery::Sent => closed.poll_gone(context, sent),
+            _ => Poll::Ready(()),
+        }
+    }
+
+    #[inline(always)]
+    fn set_request_sent(&mut self, is_sent: bool) {
+        self.delivery = if is_sent { Delivery::Sent } else { Delivery::Sending };
     }
 
     fn socket(&self) -> Option<&tokio::net::TcpStream> {

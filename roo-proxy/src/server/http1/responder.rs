@@ -328,6 +328,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
             self.connection.client.worker.buffers.give(std::mem::take(&mut self.output));
         }
 
+        self.set_request_sent(is_upload_over);
         // During an upload, reading the body notices a disconnect.
         if is_upload_over || self.is_truncated { self.poll_gone(context) } else { Poll::Pending }
     }

@@ -213,6 +213,44 @@ async fn a_silent_stream_has_the_tunnel_timeout_unless_its_route_has_a_body_time
 }
 
 #[tokio::test]
+async fn only_a_client_of_audio_or_video_may_pause_for_longer_than_the_body_timeout() {
+    // More than the buffers on the way, and than Roo reads ahead.
+    let body = content(8 * BYTES);
+    for (kind, survives) in [("audio/mpeg", true), ("Video/MP4", true), ("application/zip", false)] {
+        let (upstream, released) = sending(&format!("Content-Type: {kind}\r\n{}", length(body.len())), &body, "").await;
+        let mut config = Config::default();
+        config.timeouts.body = Duration::from_secs(if survives { 2 } else { 1 });
+        let (bench, _directory) = start(config, &json!({"to": upstream.url()}));
+        let calls = join_all(VERSIONS.map(|version| Call::get(&bench, version))).await;
+        if !survives {
+            until("the responses are given up", || released.load(SeqCst) == VERSIONS.len()).await;
+            continue;
+        }
+
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        for call in calls {
+            assert_eq!(call.response().await.1.map(|it| it.len()), Some(body.len()), "{kind}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_paused_video_from_disk_outlasts_the_body_timeout() {
+    let root = tempfile::tempdir().unwrap();
+    std::fs::write(root.path().join("film.mp4"), content(4 * BYTES)).unwrap();
+    let mut config = Config { file_roots: [root.path().to_owned()].into(), ..Config::default() };
+    config.timeouts.body = Duration::from_secs(2);
+    let route = json!({"to": format!("file:{}", root.path().display()), "files": {"index": "film.mp4"}});
+    let (bench, _directory) = start(config, &route);
+
+    let calls = join_all(VERSIONS.map(|version| Call::get(&bench, version))).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    for call in calls {
+        assert_eq!(call.response().await.1.map(|it| it.len()), Some(4 * BYTES));
+    }
+}
+
+#[tokio::test]
 async fn http1_clients_get_interim_responses_only_on_request() {
     let upstream = Upstream::says(&[
         "HTTP/1.1 102 Processing\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n",
