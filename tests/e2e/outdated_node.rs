@@ -148,7 +148,7 @@ async fn a_node_whose_log_hangs_closes_once_it_misses_a_route_change() -> Result
 }
 
 #[tokio::test]
-async fn a_repaired_node_without_a_quorum_says_that_it_is_closed_and_a_restart_opens_it() -> Result<()> {
+async fn a_node_that_had_a_full_disk_and_lacks_a_quorum_says_that_a_restart_opens_it() -> Result<()> {
     let context = Context::new();
     let small = Small::mount(&context.path("node-0"))?;
     let mut cluster = Cluster::start(&context, 3, &[]).await?;

@@ -38,17 +38,37 @@ async fn a_publish_names_what_it_leaves_out_and_a_lost_index() -> Result<()> {
     Ok(())
 }
 
+/// The most memory that the node has had, in bytes.
+fn peak(node: &Node) -> Result<usize> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id().unwrap_or_default()))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or_default();
+    Ok(line.trim_end_matches("kB").trim().parse::<usize>()? << 10)
+}
+
+#[tokio::test]
+async fn a_publish_of_small_files_takes_at_most_six_times_the_site_in_memory() -> Result<()> {
+    const FILES: usize = 4_000;
+    const FILE_BYTES: usize = 3_000;
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").environment("TOKIO_WORKER_THREADS", "2")).await?;
+    let files = directory(&context, "www", &[])?;
+    for number in 0..FILES {
+        std::fs::write(format!("{files}/{number}.jpg"), noise(number as u64, FILE_BYTES))?;
+    }
+
+    let before = peak(&node)?;
+    roo(&node, &format!("site publish docs {files}"), 0, &[]).await?;
+    let grown = peak(&node)? - before;
+    ensure!(grown <= 6 * FILES * FILE_BYTES, "the peak grew by {} MiB", grown >> 20);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_publish_takes_at_most_three_times_the_site_in_memory() -> Result<()> {
     const SITE_BYTES: usize = 30 << 20;
     let context = Context::new();
     let node = start(Start::new(&context, "node")).await?;
-    let peak = || -> Result<usize> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id().unwrap_or_default()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or_default();
-        Ok(line.trim_end_matches("kB").trim().parse::<usize>()? << 10)
-    };
-    let (files, before) = (directory(&context, "www", &[("a.jpg", &noise(1, SITE_BYTES))])?, peak()?);
+    let (files, before) = (directory(&context, "www", &[("a.jpg", &noise(1, SITE_BYTES))])?, peak(&node)?);
     roo(&node, &format!("site publish docs {files}"), 0, &[]).await?;
     until("a snapshot is written", async || {
         let mut files = std::fs::read_dir(context.path("node/snapshots"))?.flatten();
@@ -56,7 +76,7 @@ async fn a_publish_takes_at_most_three_times_the_site_in_memory() -> Result<()> 
         Ok(())
     })
     .await?;
-    let grown = peak()? - before;
+    let grown = peak(&node)? - before;
     ensure!(grown <= 3 * SITE_BYTES, "the peak grew by {} MiB", grown >> 20);
     Ok(())
 }
