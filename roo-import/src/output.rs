@@ -1,5 +1,7 @@
 //! Writes the rules of all origins as a route file, and closes those that are not valid.
 
+mod inheritance;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -97,7 +99,7 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
 
         let rules = if has_php { without_sources(context, rules) } else { rules.clone() };
         let mut documents = documents(context, &rules);
-        opt_out_of_inheritance(&mut documents, &https_guards(origin, sites));
+        inheritance::opt_out(&mut documents, origin, sites);
         general::of(proxy, &Vec::from_iter(&documents), false).into_iter().for_each(add_general);
         for (at, (rule, document)) in rules.iter().zip(documents).enumerate() {
             if let Some(reason) = document["closed"].as_str() {
@@ -216,32 +218,6 @@ fn documents(context: &Context<'_>, rules: &Rules) -> Vec<Value> {
         }
     }
     documents
-}
-
-/// The guards that a document has.
-fn guards_of(document: &Value) -> impl Iterator<Item = &'static str> {
-    GUARDS.into_iter().filter(|name| document.get(name).is_some_and(|value| value != "none"))
-}
-
-/// For an HTTP origin, the guards that any HTTPS rule of its host has.
-fn https_guards(origin: &Origin, sites: &Sites) -> BTreeSet<&'static str> {
-    let first = Origin { host: origin.host.clone(), port: 0, is_https: false };
-    let of_host = sites.range(first..).take_while(|(other, _)| other.host == origin.host);
-    let https = of_host.filter(|(other, _)| other.is_https && !origin.is_https);
-    https.flat_map(|(_, rules)| rules).flat_map(|rule| guards_of(&rule.document)).collect()
-}
-
-/// Each document has all guards that the original applies to its requests. So it must not inherit those of a later document,
-/// or of the host's HTTPS rules.
-fn opt_out_of_inheritance(documents: &mut [Value], https_guards: &BTreeSet<&'static str>) {
-    let mut others = https_guards.clone();
-    for document in documents.iter_mut().rev() {
-        let own: BTreeSet<&str> = guards_of(document).collect();
-        if !own.is_superset(&others) && document.get("to").is_some() && document["auth"] != "none" {
-            document["no_inherit"] = true.into();
-        }
-        others.extend(own);
-    }
 }
 
 /// Whether a rewrite or a redirect applies only to some paths. Only with `clean_paths` does it match their decoded form.

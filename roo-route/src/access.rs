@@ -1,6 +1,19 @@
 //! Which clients a rule admits, in a form that can be compared.
-
-use std::collections::BTreeSet;
+//!
+//! Callers mean different things by "protected". Each column is a method of [`Route`]:
+//!
+//! | the route has | `has_login` | `is_private` | `refuses_strangers` | `restricts_access` | `is_protected` |
+//! |---|:-:|:-:|:-:|:-:|:-:|
+//! | a method in `auth` | yes | yes | yes | yes | yes |
+//! | `allow_clients` or `allow_lists` | | yes | yes | yes | yes |
+//! | `allow_countries` | | | yes | yes | yes |
+//! | a deny list of clients, lists or countries | | | | yes | yes |
+//! | `client_tls.ca` | | yes | yes | | yes |
+//! | `client_tls.ca` with `optional` | | | yes | | yes |
+//! | `closed`, or `policies` that are not merged yet | | | yes | yes | yes |
+//!
+//! [`Route::restrictions`] has the first four rows, which other routes inherit. [`Route::protections`] lists the fields
+//! that are worth a message when a write drops them, limits included. Conditions in `match` and fixed errors count nowhere.
 
 use serde_json::Value;
 
@@ -9,7 +22,7 @@ use crate::networks::NetworkSet;
 use crate::parsed::Parsed;
 use crate::policy::Auth;
 use crate::view::View;
-use crate::{Route, parser};
+use crate::{Restrictions, Route, parser};
 
 /// The fields of a rule that [restrict access](Field::restricts_access), and its [limits](Field::is_limit).
 ///
@@ -92,6 +105,11 @@ impl Access {
         self.weaker_fields(other).is_empty()
     }
 
+    /// As [`Access::is_as_strict_as`], for these `restrictions` of `other` only.
+    pub fn is_as_strict_in(&self, other: &Access, restrictions: Restrictions) -> bool {
+        !self.weaker_fields(other).iter().any(|field| restrictions.has_field(field.path()))
+    }
+
     /// This rule compared with `other`.
     pub fn compare(&self, other: &Access) -> Strictness {
         match (self.is_as_strict_as(other), other.is_as_strict_as(self)) {
@@ -146,65 +164,6 @@ fn covers(field: &Field, own: &Parsed, other: &Parsed) -> bool {
         (_, Parsed::List(_), Parsed::List(_)) => is_subset(own, other),
         (Merge::Min, Parsed::Number(own), Parsed::Number(other)) => own <= other,
         _ => false,
-    }
-}
-
-/// The login and the client lists of a route, as an object of its top-level fields.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Protection(Parsed);
-
-impl Protection {
-    /// `route` has its named policies merged in.
-    pub fn of(route: &Route) -> Protection {
-        let mut tree = route.settings().write();
-        let access = Access::of(&tree);
-        let names = access.fields().filter_map(|field| field.path().split('.').next());
-        let names: BTreeSet<&str> = names.filter(|name| !matches!(*name, "closed" | "policies")).collect();
-        Protection(Parsed::object(names.into_iter().map(|name| (name, tree.take(name)))))
-    }
-
-    /// Whether it has no field.
-    pub fn is_empty(&self) -> bool {
-        self.names().next().is_none()
-    }
-
-    /// Such as `auth` and `allow_clients`.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.members().map(|(name, _)| name)
-    }
-
-    /// Whether it has the top-level field with this name.
-    pub fn has(&self, name: &str) -> bool {
-        !self.0[name].is_unset()
-    }
-
-    /// The fields that `other` does not have.
-    pub fn without(&self, other: &Protection) -> Protection {
-        let kept = self.0.members().filter(|(name, _)| !other.has(name));
-        Protection(Parsed::object(kept.map(|(name, value)| (name, value.clone()))))
-    }
-
-    /// The fields of both, which have none in common.
-    pub fn and(&self, other: &Protection) -> Protection {
-        let both = self.0.members().chain(other.0.members());
-        Protection(Parsed::object(both.map(|(name, value)| (name, value.clone()))))
-    }
-
-    /// Which clients it admits.
-    pub fn access(&self) -> Access {
-        Access::of(&self.0)
-    }
-
-    /// The order of a list and the realm of a password do not matter.
-    pub fn admits_same_clients(&self, other: &Protection) -> bool {
-        self == other || self.access().compare(&other.access()) == Strictness::Equal
-    }
-
-    /// `route` with these fields too.
-    pub fn added_to(&self, route: &Route) -> Route {
-        let mut tree = route.settings().write();
-        self.0.members().for_each(|(name, value)| tree.set(name, value.clone()));
-        route.with_access_settings(&tree)
     }
 }
 
@@ -281,9 +240,9 @@ impl Route {
         self.settings().respond.as_ref().is_some_and(|respond| respond.status.as_u16() >= 400)
     }
 
-    /// Whether some requests reach an upstream or files.
+    /// Whether some requests reach an upstream or files. A redirect does not prevent that: it never applies to its own target.
     pub fn forwards(&self) -> bool {
-        self.upstreams().next().is_some() && self.settings().redirects.iter().all(|redirect| redirect.from.is_some())
+        self.upstreams().next().is_some()
     }
 
     /// Whether a closed route restricts access once it is served again. Invalid labels close a route only if they may do so.

@@ -77,6 +77,8 @@ pub struct Route {
     pub source: Option<String>,
     /// Whether a token without admin rights wrote it, so that it must not affect other routes.
     pub scoped: Defaulted<bool>,
+    /// Whether it comes from the labels of another proxy.
+    pub translated: Defaulted<bool>,
     /// Its conditions and policies; `None` if it has none. See [`Route::settings`].
     pub settings: Option<Box<Settings>>,
 }
@@ -84,7 +86,7 @@ pub struct Route {
 view!(Route {
     balance, ejection, response_timeout, connect_timeout, replacement_timeout, body_timeout, tunnel_timeout, idle_timeout,
     request_id, allow_addresses, send_proxy, protocol, cdn_cache, no_inherit, accel_redirect, accel_deny, tls, client_tls,
-    certificate_key, certificate_issuer, clean_paths, source, scoped,
+    certificate_key, certificate_issuer, clean_paths, source, scoped, translated,
 } without { to, standby, settings });
 
 /// The `source` of a route from the labels of a Swarm service starts with this.

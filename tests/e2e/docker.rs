@@ -8,6 +8,7 @@ mod deployments;
 mod dispatch;
 mod full_disk;
 mod guards;
+mod kept;
 mod label_sources;
 mod legacy;
 mod limits;

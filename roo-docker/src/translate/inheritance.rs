@@ -1,12 +1,16 @@
 //! Keeps translated routes as open as they are in the other proxy.
 //!
 //! In Roo, a route for `/api` keeps the protection of the route for `/`. A Traefik router has only its own middlewares, so
-//! its route gets `no-inherit`. A protection that comes from Roo's own labels or routes is still inherited.
+//! its route gets `no-inherit`. A protection that Roo's own labels or routes give the host is still inherited.
+//!
+//! Labels and Traefik's file are translated separately. So a route from labels also gets the field `translated`, by which the
+//! router keeps it from inheriting from that file, or from a wildcard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DraftRoute, Fields, Protocol};
+use super::{DraftRoute, Fields, Protocol, Translation};
 use crate::labels::guards;
+use crate::snapshot::{Service, Setting, SettingValue};
 
 /// A protected route's origin, path prefix and protecting labels.
 type Protected = (String, String, Fields);
@@ -25,15 +29,36 @@ pub(super) fn opt_out<'a>(routes: impl Iterator<Item = &'a mut DraftRoute>) {
         }
     }
 
-    for route in routes.into_iter().filter(|route| forwards(route)) {
+    for route in routes.into_iter().filter(|route| !route.fields.contains_key("closed")) {
         let would_inherit = route.origins.iter().any(|origin| {
-            let mut protected = by_host.get(host(origin)).into_iter().flatten();
-            protected.any(|other| takes_requests(route, origin, other) && lacks_protection(route, other))
+            let own =
+                by_host.get(host(origin)).into_iter().flatten().filter(|other| takes_requests(route, origin, other));
+            let of_wildcard = wildcard(host(origin)).and_then(|wildcard| by_host.get(&wildcard)).into_iter().flatten();
+            own.chain(of_wildcard).any(|other| lacks_protection(route, other))
         });
         if would_inherit {
             route.fields.insert("no-inherit".to_owned(), "true".to_owned());
         }
     }
+}
+
+/// Adds `translated` to the HTTP routes that come from the labels of `translation`.
+pub(super) fn mark_translated(services: &mut [Service], translation: &Translation) {
+    for service in services {
+        let Some(added) = translation.labels.get(&service.name) else { continue };
+        let translated = service.routes.iter_mut().filter(|route| added.contains_key(&route.label));
+
+        for route in translated.filter(|route| matches!(route.scheme.as_str(), "http" | "https")) {
+            let label = route.label.clone();
+            route.settings.push(Setting { label, field: "translated".to_owned(), value: SettingValue::Flag(true) });
+        }
+    }
+}
+
+/// `*.example` for `shop.example`.
+fn wildcard(host: &str) -> Option<String> {
+    let (first, parent) = host.split_once('.')?;
+    (first != "*").then(|| format!("*.{parent}"))
 }
 
 fn prefix(route: &DraftRoute) -> &str {
@@ -44,12 +69,6 @@ fn prefix(route: &DraftRoute) -> &str {
 fn host(origin: &str) -> &str {
     let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
     authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(authority, |(host, _)| host)
-}
-
-fn forwards(route: &DraftRoute) -> bool {
-    let redirects_all = route.fields.get("redirect").is_some_and(|to| !to.starts_with('['))
-        && !route.fields.contains_key("redirect.from");
-    !redirects_all && !route.fields.contains_key("closed")
 }
 
 fn takes_requests(route: &DraftRoute, origin: &str, (their_origin, their_prefix, _): &Protected) -> bool {

@@ -101,6 +101,7 @@ pub fn translate(descriptions: &mut [Description], sources: &LabelSources) -> Tr
 pub(crate) fn read_labels(mut descriptions: Vec<Description>, sources: &LabelSources) -> (Vec<Service>, Vec<Problem>) {
     let translation = translate(&mut descriptions, sources);
     let (mut services, mut problems) = conflicts::read_labels(descriptions);
+    inheritance::mark_translated(&mut services, &translation);
     sources.consent.enforce(&mut services, &translation, &mut problems);
 
     problems.extend(translation.problems);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use tokio::io::AsyncWriteExt;
 
 use crate::engine::model::container::Listed;
+use crate::labels::guards;
 use crate::labels::scale::RANGE;
 
 #[derive(Default)]
@@ -30,9 +31,11 @@ impl ServedContainers {
     }
 
     /// Removes the stopped containers that were never served. The label `roo.scale` asks for a start by request, so it is enough.
+    /// A container with a password that waits for its first start, as with `depends_on`, already protects its host.
     pub(super) fn retain(&self, listed: &mut Vec<Listed>) {
         listed.retain(|container| {
-            let is_kept = || self.ids.contains(&container.id) || container.label(RANGE).is_some();
+            let is_kept =
+                || self.ids.contains(&container.id) || container.label(RANGE).is_some() || will_protect(container);
             !matches!(container.state.as_str(), "removing" | "dead") && (!container.is_stopped() || is_kept())
         });
     }
@@ -48,6 +51,11 @@ impl ServedContainers {
         }
         self.has_write_failed = written.is_err();
     }
+}
+
+fn will_protect(container: &Listed) -> bool {
+    let mut labels = container.labels.iter().flatten();
+    container.is_created() && labels.any(|(label, value)| guards::protects(label) && value.trim() != "none")
 }
 
 async fn write(path: &Path, ids: &BTreeSet<String>) -> io::Result<()> {

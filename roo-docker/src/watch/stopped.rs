@@ -7,7 +7,12 @@ use crate::snapshot::{Outage, OutageCause, Scale, ScaledContainer, Service};
 impl Listed {
     /// `configured`, `initialized`, `stopping` and `stopped` are Podman's.
     pub(super) fn is_stopped(&self) -> bool {
-        matches!(self.state.as_str(), "exited" | "created" | "configured" | "initialized" | "stopping" | "stopped")
+        self.is_created() || matches!(self.state.as_str(), "exited" | "stopping" | "stopped")
+    }
+
+    /// Whether it has never been started.
+    pub(super) fn is_created(&self) -> bool {
+        matches!(self.state.as_str(), "created" | "configured" | "initialized")
     }
 
     fn exit_code(&self) -> Option<i32> {
@@ -30,6 +35,7 @@ pub(super) fn outage(containers: &[Listed], program: &str) -> Option<Outage> {
             (format!("was killed because it ran out of memory (exit code {code})"), "raise its memory limit".to_owned())
         }
         Some(code) => (format!("exited with code {code}"), format!("read `{program} logs {name}`")),
+        None if last.is_created() => ("has not been started".to_owned(), "wait for its dependencies".to_owned()),
         None => ("is stopped".to_owned(), format!("read `{program} logs {name}`")),
     };
     let fix = format!("{first_step} and run `{program} start {name}`, or remove the site with `{program} rm {name}`");

@@ -17,6 +17,8 @@ use crate::pipeline::{check_path, is_unknown_challenge};
 use crate::router::choice::{Choice, Member};
 use crate::router::conditions::MatchInput;
 use crate::router::index::{AMBIGUOUS_PATH, Index, UNKNOWN_PATH};
+use crate::router::inheritance::https::OnlyHttps;
+use crate::router::inheritance::report::{Inheritance, InheritanceEffect};
 use crate::router::rewrite::Url;
 use crate::router::rules::Rules;
 use crate::router::{Entry, RouteTable};
@@ -208,23 +210,39 @@ impl Control {
         let admitted = place.filter(|_| own.is_none()).map(|place| index.admit(place, &facts, refused));
         let choice = admitted.and_then(Result::ok).or(place.map(|place| &index.choices[place]));
         let entry = choice.map(|choice| (own.as_ref().or_else(|| choice.peek(&facts)), &choice.members[0].entry));
+        let found = place.zip(choice).filter(|(place, choice)| index.inherited_refusal(*place, choice).is_none());
         explained.rules =
-            rule_views(index, &facts, place.zip(choice), entry.and_then(|(picked, _)| picked).map(|picked| picked.id));
+            rule_views(index, &facts, found, entry.and_then(|(picked, _)| picked).map(|picked| picked.id));
         let (Some(place), Some((picked, first))) = (place, entry) else {
             explained.refusal = (!is_redirected).then(|| Failure::Policy(&UNKNOWN_PATH).into());
             return (explained, None);
         };
 
-        let entry = picked.unwrap_or(first);
+        let mut entry = picked.unwrap_or(first);
+        let version = admitted.and_then(Result::ok);
+        let only_https = version.and_then(|choice| index.over_http(choice, entry, &facts, Some(&self.0.admission)));
+        let refusal = version.and_then(|choice| index.inherited_refusal(place, choice));
+        let inheritance = match refusal {
+            Some(refusal) => Inheritance::of_request(refusal, InheritanceEffect::Refused),
+            None => only_https.and_then(OnlyHttps::report),
+        };
+        let heir = &index.choices[place].members[0].entry.origin;
+        explained.policies.extend(inheritance.map(|inheritance| inherited_effect(heir, &inheritance)));
+
+        match only_https {
+            Some(OnlyHttps::Redirect(_)) => {
+                explained.matched = Some(entry.origin.to_string());
+                return (explained, None);
+            }
+            Some(OnlyHttps::Hidden(block)) => entry = block,
+            None => {}
+        }
+
         let url = Url { scheme: asked.scheme, host: asked.host.as_str(), port: asked.port, target: &request.path };
         explained.matched = Some(entry.origin.to_string());
         let Explainer { effects, reply, forwarded, .. } =
             Explainer::run((&**entry, &*self.0), &request, &url, asked.client);
-        explained.policies = effects;
-        if entry.redirects_to_https() && admitted.is_none_or(|version| version.is_ok()) {
-            explained.policies.retain(|effect| effect.policy == "inherited");
-            return (explained, None);
-        }
+        explained.policies.extend(effects);
 
         let routed = match admitted.and_then(Result::err) {
             Some(other) => {
@@ -290,6 +308,10 @@ impl From<Failure> for RefusalView {
 /// The place of the choice that has `entry`.
 fn place_of(index: &Index, entry: &Entry) -> Option<usize> {
     index.choices.iter().position(|choice| choice.members.iter().any(|member| member.entry.id == entry.id))
+}
+
+fn inherited_effect(heir: &str, inheritance: &Inheritance) -> PolicyEffect {
+    PolicyEffect { policy: "inherited".to_owned(), effect: format!("the route {heir} {}", inheritance.with_opt_out()) }
 }
 
 /// Describes the refusal of a request that would bypass a guard of `guarded`.

@@ -19,6 +19,7 @@ use crate::message::websocket::WEBSOCKET;
 use crate::router::Entry;
 use crate::router::conditions::MatchInput;
 use crate::router::index::{MISSING_SLASH, UNKNOWN_PATH};
+use crate::router::inheritance::https::OnlyHttps;
 use crate::router::listener::Listener;
 use crate::router::rules::Rules;
 use crate::router::target::Target;
@@ -260,8 +261,9 @@ fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Rout
             return Err(Failure::Misdirected);
         }
         return match select(client, rules, request)? {
-            Some(entry) if entry.redirects_to_https() => redirect_to_https(client, target, request),
-            found => found.map(RouteMatch::Route).ok_or(Failure::Policy(&UNKNOWN_PATH)),
+            Selected::Rule(entry) => Ok(RouteMatch::Route(entry)),
+            Selected::OnlyHttps => redirect_to_https(client, target, request),
+            Selected::None => Err(Failure::Policy(&UNKNOWN_PATH)),
         };
     }
     let version = shared.routes.version();
@@ -301,9 +303,8 @@ pub(super) fn select_or_redirect(
     if let Some(rules) = rules {
         check_connection(client, target, rules.first())?;
         match select(client, rules, request)? {
-            Some(entry) if entry.redirects_to_https() => entry.log_inheritance(),
-            Some(entry) => return Ok(RouteMatch::Route(entry)),
-            None => {}
+            Selected::Rule(entry) => return Ok(RouteMatch::Route(entry)),
+            Selected::OnlyHttps | Selected::None => {}
         }
     }
     if redirects() {
@@ -352,17 +353,36 @@ fn has_avoided_listener(client: &Client, port: u16) -> bool {
     shared.listeners.iter().any(|own| own.port() == port) || shared.config.opens_ports && !has_failed()
 }
 
-/// The rule for a request; `None` if none matches.
-fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> Result<Option<Arc<Entry>>, Failure> {
+/// What the rules of an origin make of a request.
+enum Selected {
+    Rule(Arc<Entry>),
+    /// An HTTP rule matches, but HTTPS protects the request.
+    OnlyHttps,
+    None,
+}
+
+fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> Result<Selected, Failure> {
     if let Some(entry) = rules.only() {
-        return Ok(Some(entry.clone()));
+        return Ok(Selected::Rule(entry.clone()));
     }
     if let Some(entry) = super::policies::endpoint_rule(rules, request) {
-        return Ok(Some(entry));
+        return Ok(Selected::Rule(entry));
     }
+
     let address = || Some(client.address(request));
     let facts = MatchInput::new(request, &address);
-    rules.index().select(&facts)?.map(|choice| choice.pick(&facts).cloned().ok_or(Failure::NoUpstream)).transpose()
+    let index = rules.index();
+    let Some(choice) = index.select(&facts)? else { return Ok(Selected::None) };
+    let entry = choice.pick(&facts).ok_or(Failure::NoUpstream)?;
+
+    let Some(only_https) = index.over_http(choice, entry, &facts, Some(&client.worker.shared.admission)) else {
+        return Ok(Selected::Rule(entry.clone()));
+    };
+    entry.log_inheritance(|| only_https.report());
+    Ok(match only_https {
+        OnlyHttps::Redirect(_) => Selected::OnlyHttps,
+        OnlyHttps::Hidden(block) => Selected::Rule(block.clone()),
+    })
 }
 
 #[inline(always)]

@@ -8,7 +8,8 @@ use roo_route::{Route, RuleKey};
 
 use super::Entry;
 use super::conditions::{self, MatchInput, PathComparison, client_lists};
-use super::overlap::{Placed, precedes};
+use super::inheritance::Reach;
+use super::overlap::{Placed, is_within, precedes};
 use super::spelling::{below, folded};
 
 /// What tells the admitted visitors of a rule from strangers.
@@ -30,7 +31,22 @@ impl AdmittedBy {
         if entry.route.has_login() {
             return Some(AdmittedBy::Login);
         }
+        AdmittedBy::address(entry)
+    }
 
+    /// Whether the rule admits this request only because of its address, with or without a login.
+    pub(super) fn is_address(entry: &Entry, request: &MatchInput<'_>) -> bool {
+        match AdmittedBy::address(entry) {
+            // A stranger may get here too, with the password that it inherits from that rule.
+            Some(AdmittedBy::UnrefusedNetwork) => {
+                let stranger = request.of_stranger();
+                entry.stranger_rules().iter().any(|rule| rule.takes(&stranger) && !rule.takes(request))
+            }
+            other => other.is_some_and(|admitted_by| admitted_by.applies_to(entry, request)),
+        }
+    }
+
+    fn address(entry: &Entry) -> Option<AdmittedBy> {
         let settings = entry.route.settings();
         let lists = [
             ("allow_clients", settings.allow_clients.is_some()),
@@ -64,7 +80,7 @@ impl AdmittedBy {
 }
 
 /// A rule with `match.not.clients` that answers with a fixed error or restricts access. For example, it answers 403 to all
-/// clients outside the LAN. The rules that are tried after it then serve only the LAN.
+/// clients outside the LAN. The rules that are tried after it, and those that inherit from it, then serve only the LAN.
 #[derive(PartialEq)]
 pub(super) struct StrangerRule {
     /// Without the final slash.
@@ -80,35 +96,45 @@ impl StrangerRule {
             .then(|| StrangerRule { folded_prefix, conditions: conditions.clone() })
     }
 
-    /// For each of `rules`, which are all rules of one origin, the stranger rules that are tried before it.
-    pub(super) fn before_each(rules: &[(&RuleKey, &Route)]) -> Vec<Vec<Arc<StrangerRule>>> {
-        let all = rules.iter().filter_map(|(key, route)| Some((Placed { key, route }, StrangerRule::of(key, route)?)));
-        let all: Vec<_> = all.map(|(placed, rule)| (placed, Arc::new(rule))).collect();
+    /// The stranger rules among `rules`, each with its rule.
+    pub(super) fn among<'a>(rules: impl Iterator<Item = Placed<'a>>) -> Vec<(Placed<'a>, Arc<StrangerRule>)> {
+        rules.filter_map(|rule| Some((rule, Arc::new(StrangerRule::of(rule.key, rule.route)?)))).collect()
+    }
 
-        let before = rules.iter().map(|(key, route)| {
-            let earlier = all.iter().filter(|(placed, _)| precedes(*placed, Placed { key, route }));
-            earlier.map(|(_, rule)| rule.clone()).collect()
-        });
-        before.collect()
+    /// Those of `all` that keep strangers from `rule`. The rules of another origin are the wildcard's.
+    pub(super) fn of_rule(
+        all: &[(Placed<'_>, Arc<StrangerRule>)],
+        rule: Placed<'_>,
+        reach: Option<Reach>,
+    ) -> Vec<Arc<StrangerRule>> {
+        let counts = |other: Placed<'_>| {
+            if other.key.origin != rule.key.origin {
+                return reach == Some(Reach::All);
+            }
+            let is_passed_on =
+                other.route.restricts_access() || reach == Some(Reach::All) && other.key.path != rule.key.path;
+            let is_inherited =
+                reach.is_some() && is_passed_on && other.key != rule.key && is_within(rule.key, other.key);
+            precedes(other, rule) || is_inherited
+        };
+        all.iter().filter(|(other, _)| counts(*other)).map(|(_, stranger_rule)| stranger_rule.clone()).collect()
     }
 
     /// Whether it would take or refuse the same request from a client that is in none of its lists.
     fn would_take(&self, request: &MatchInput<'_>) -> bool {
         // An upstream may read `//admin` as `/admin`.
-        if !request.target.is_regular() {
-            return true;
-        }
+        !request.target.is_regular() || self.takes(&request.of_stranger())
+    }
 
-        let unlisted = || None;
-        let of_stranger = MatchInput::new(request.request, &unlisted);
+    fn takes(&self, request: &MatchInput<'_>) -> bool {
         let path = request.target.canonical();
         below(&folded(&path), &self.folded_prefix).is_some()
-            && conditions::test(&self.conditions, &of_stranger, &path, PathComparison::Possibly).is_ok()
+            && conditions::test(&self.conditions, request, &path, PathComparison::Possibly).is_ok()
     }
 }
 
 impl Entry {
-    fn stranger_rules(&self) -> &[Arc<StrangerRule>] {
+    pub(super) fn stranger_rules(&self) -> &[Arc<StrangerRule>] {
         self.neighbours.as_ref().map_or(&[], |neighbours| &neighbours.stranger_rules)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roo_route::{HostName, HostPattern, Origin, Route, RuleKey, Scheme};
 
 use super::change_log::ChangeLog;
-use super::rules::{Changes, Rule, Rules};
+use super::rules::{Changes, Rule, Rules, Surroundings};
 use super::{HostRoutes, RouteTable, port_of};
 use crate::map::{Shared, shared};
 
@@ -60,7 +60,7 @@ impl RouteTable {
         if changes.is_empty() {
             return;
         }
-        let after = Rules::changed(before.as_deref(), changes, &self.protected_https(origin), &self.policies);
+        let after = Rules::changed(before.as_deref(), changes, &self.surroundings(origin));
         let count = |rules: Option<&Rules>| rules.map_or(0, |rules| rules.iter().count());
         self.len = self.len + count(after.as_ref()) - count(before.as_deref());
         match (&before, &after, port_of(origin)) {
@@ -71,30 +71,65 @@ impl RouteTable {
         self.replace(origin, after);
     }
 
-    /// For an HTTP origin, the HTTPS origins of its host that restrict access.
-    fn protected_https(&self, origin: &Origin) -> Vec<Arc<Rules>> {
-        let routes = self.host(&origin.host).filter(|_| origin.scheme == Scheme::Http);
-        let https = routes.into_iter().flat_map(|routes| routes.https.rules());
-        https.filter(|rules| rules.restricts_access).cloned().collect()
+    fn surroundings(&self, origin: &Origin) -> Surroundings<'_> {
+        let above = match &origin.host {
+            // The dashboard has its own login.
+            HostPattern::Exact(_) if self.policies.exempt.as_ref() == Some(&origin.host) => None,
+            HostPattern::Exact(name) => name.parent().and_then(|parent| self.wildcard.get(parent)),
+            HostPattern::Wildcard(_) => None,
+        };
+        let wildcard = above.and_then(|routes| routes.scheme(origin.scheme).own(port_of(origin)));
+
+        let hosts = [self.host(&origin.host), above];
+        let https = (origin.scheme == Scheme::Http).then(|| self.redirect_target(hosts)).flatten();
+        Surroundings {
+            policies: &self.policies,
+            wildcard: wildcard.filter(|rules| rules.passes_on()),
+            https: https.filter(|rules| rules.protects_or_hides()),
+        }
+    }
+
+    /// The HTTPS origin of a host or of its wildcard that [a redirect](RouteTable::redirect_port) leads to.
+    fn redirect_target<'a>(&self, hosts: [Option<&'a HostRoutes>; 2]) -> Option<&'a Arc<Rules>> {
+        let https = || hosts.into_iter().flatten().map(|routes| &routes.https);
+        let main_port = self.policies.https_ports.first().copied();
+        let on_main_port = https().find_map(|routes| routes.find(main_port));
+        on_main_port.or_else(|| https().find_map(|routes| routes.rules().min_by_key(|rules| rules.origin().port)))
     }
 
     /// Serves the same routes again, after a change of something that they depend on.
     pub(super) fn rebuild(&mut self, rules: &Rules) {
-        let rebuilt = rules.merged_again(&self.protected_https(rules.origin()), &self.policies);
+        let rebuilt = rules.merged_again(&self.surroundings(rules.origin()));
         self.replace(rules.origin(), Some(rebuilt));
     }
 
-    /// Also rebuilds the host's HTTP origins, which may have to begin or to stop redirecting to a protected HTTPS origin.
+    /// Also rebuilds the origins that inherit from this one: the host's HTTP origins, and those of the hosts below a wildcard.
     fn replace(&mut self, origin: &Origin, rules: Option<Rules>) {
-        let before = self.rules_of(origin).map(Arc::as_ref);
-        let is_protected = before.into_iter().chain(&rules).any(|rules| rules.restricts_access);
+        let before = self.rules_of(origin).cloned();
         self.replace_one(origin, rules);
+        let after = self.rules_of(origin).cloned();
 
-        if is_protected && origin.scheme == Scheme::Https {
+        let versions = [before.as_deref(), after.as_deref()];
+        let is_protected = versions.into_iter().flatten().any(Rules::protects_or_hides);
+        let mut heirs = Vec::new();
+
+        if origin.scheme == Scheme::Https {
+            // Even an open origin may end the redirects to a protected wildcard.
             let http = self.host(&origin.host).into_iter().flat_map(|routes| routes.http.rules());
-            let http: Vec<Arc<Rules>> = http.cloned().collect();
-            http.iter().for_each(|rules| self.rebuild(rules));
+            heirs.extend(http.filter(|rules| is_protected || rules.depends_on_other_origins()).cloned());
         }
+
+        if is_protected {
+            let passes_on_same = !versions.into_iter().flatten().any(Rules::passes_on_by_request)
+                && before.as_deref().and_then(Rules::sources) == after.as_deref().and_then(Rules::sources);
+            for (_, routes) in self.hosts_below(&origin.host) {
+                heirs.extend(routes.scheme(origin.scheme).own(port_of(origin)).filter(|_| !passes_on_same).cloned());
+                let redirects_here = origin.scheme == Scheme::Https && routes.https.any.is_none();
+                heirs.extend(routes.http.rules().filter(|_| redirects_here).cloned());
+            }
+        }
+
+        heirs.iter().for_each(|rules| self.rebuild(rules));
     }
 
     fn replace_one(&mut self, origin: &Origin, rules: Option<Rules>) {
@@ -111,7 +146,8 @@ impl RouteTable {
         let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
         routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
         routes.share_identity_headers();
-        if routes.http.is_protected() || routes.https.is_protected() {
+        let may_inherit = routes.origins().any(|rules| rules.depends_on_other_origins());
+        if routes.http.is_protected() || routes.https.is_protected() || may_inherit {
             self.protected_hosts.insert_mut(origin.host.clone(), ());
         } else {
             self.protected_hosts.remove_mut(&origin.host);

@@ -1,23 +1,28 @@
 //! One step of the look-up: a rule, or several that share their requests by weight.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use roo_route::policy::{Exceptions, Match, Settings};
-use roo_route::{Access, PathPrefix, Route, RuleKey};
+use roo_route::policy::{Exceptions, Match};
+use roo_route::{Access, PathPrefix, Route};
 
 use super::conditions::{self, MatchInput, Mismatch, PathComparison};
 use super::exceptions::Lifted;
+use super::inheritance::conditional::Heirs;
+use super::inheritance::{Reach, Role, Source};
+use super::openings::share_backend;
+use super::overlap::Placed;
 use super::rules::Rule;
 use super::spelling::{below, decoded_and_cleaned, folded};
-use super::{Entry, visits};
+use super::{Entry, order, visits};
 use crate::message::cookie::cookie;
 use crate::upstream::balance::{Ring, Share};
 
 /// Rules with the same prefix and conditions.
 pub(crate) struct Choice {
+    /// Its position in the index of its origin.
+    pub(super) place: usize,
     pub(super) prefix: PathPrefix,
     /// Without the final slash.
     pub(super) folded_prefix: String,
@@ -33,7 +38,13 @@ pub(crate) struct Choice {
     /// Whether all members have `cors`, so that no preflight is forwarded.
     has_cors: bool,
     /// Whether its origin has `clean_paths`.
-    cleans_paths: bool,
+    pub(super) cleans_paths: bool,
+    /// What its members pass on to the choices before it, the main rule first.
+    pub(super) sources: Vec<Arc<Source>>,
+    /// `None` if no member inherits.
+    pub(super) reach: Option<Reach>,
+    /// Set if what it inherits depends on the request. Its other versions do not have it.
+    pub(super) heirs: Option<Box<Heirs>>,
     /// The policies that its members lack.
     pub(super) lifted: Lifted,
     /// The choices of the [derived](super::exceptions) rules that lack more policies, and of the other ones.
@@ -44,7 +55,9 @@ pub(crate) struct Choice {
 }
 
 pub(crate) struct Member {
+    /// That of `rule`.
     pub(crate) entry: Arc<Entry>,
+    pub(super) rule: Rule,
     pub(crate) share: u32,
     pub(super) access: Access,
     /// It gets no requests, because it admits clients that another member refuses.
@@ -58,6 +71,7 @@ impl Member {
         let weight = rule.settings().weight.map_or(100u32.saturating_sub(weights), u32::from);
         Member {
             entry: rule.entry.clone(),
+            rule: rule.clone(),
             share: if is_excluded { 0 } else { weight },
             access: access.clone(),
             is_excluded,
@@ -66,76 +80,41 @@ impl Member {
     }
 
     pub(super) fn has_upstream(&self) -> bool {
-        self.entry.route.upstreams().next().is_some()
+        self.entry.route.forwards()
     }
-}
 
-/// Whether two rules share their requests by weight: HTTP rules with the same origin, prefix and conditions, each of which
-/// has a weight or is the plain rule.
-pub fn shares_requests(a: (&RuleKey, &Route), b: (&RuleKey, &Route)) -> bool {
-    may_share(a.0, a.1)
-        && may_share(b.0, b.1)
-        && (&a.0.origin, &a.0.path, &a.1.settings().matching) == (&b.0.origin, &b.0.path, &b.1.settings().matching)
-}
-
-fn may_share(key: &RuleKey, route: &Route) -> bool {
-    key.transport.is_none() && (key.name.is_none() || route.settings().weight.is_some())
-}
-
-/// The rules of one prefix, grouped by [`shares_requests`]. `rules` is sorted by key.
-fn sharing_groups(rules: &[Rule]) -> Vec<Vec<&Rule>> {
-    let mut groups: Vec<Vec<&Rule>> = Vec::new();
-    // Equal conditions have equal starts, so a rule is compared with few groups.
-    let mut by_starts = HashMap::<_, Vec<usize>>::new();
-
-    // The plain rule comes last, to join a group without a weight of its own.
-    let (plain, named) = rules.split_at(usize::from(rules[0].key().name.is_none()));
-    for rule in named.iter().chain(plain) {
-        if may_share(rule.key(), &rule.entry.route) {
-            let similar = by_starts.entry(rule.settings().matching.as_ref().map(Match::path_starts)).or_default();
-            let shares = |other: &Rule| {
-                visits::count();
-                shares_requests((rule.key(), &rule.entry.route), (other.key(), &other.entry.route))
-            };
-            if let Some(group) = similar.iter().copied().find(|group| shares(groups[*group][0])) {
-                groups[group].push(rule);
-                continue;
-            }
-            similar.push(groups.len());
-        }
-        groups.push(vec![rule]);
+    /// Whether it is closed, and would need a login or a listed address otherwise.
+    pub(super) fn may_hide_protection(&self) -> bool {
+        let may_be_protected = self.rule.written().may_be_protected_when_open() || !self.entry.inherited().is_empty();
+        self.entry.route.settings().closed.is_some() && may_be_protected
     }
-    groups
 }
 
 impl Choice {
     /// The choices of one prefix, in the order in which they are tried. `rules` is sorted by key.
-    pub(super) fn of_prefix(rules: &[Rule]) -> Vec<Choice> {
-        let mut groups = sharing_groups(rules);
-        groups.sort_by_key(|group| {
-            let Settings { matching, weight, closed, .. } = group[0].settings();
-            let priority = group.iter().map(|rule| rule.settings().priority).max();
-            let has_plain = group.iter().any(|rule| rule.key().name.is_none());
-            // Its conditions may have been lost with the rest of the rule.
-            let closes_all = closed.is_some() && matching.is_none() && weight.is_none();
-            (has_plain, !closes_all, std::cmp::Reverse(priority), weight.is_some() && matching.is_none())
+    pub(super) fn of_prefix(rules: &[Rule], first_place: usize) -> Vec<Choice> {
+        let groups = order::groups(&Vec::from_iter(rules.iter().map(Placed::from)));
+        let choices = groups.iter().zip(first_place..).map(|(group, place)| {
+            let members: Vec<&Rule> = group.iter().map(|at| &rules[*at]).collect();
+            Choice::of_group(&members, place)
         });
-        groups.iter().map(|group| Choice::with_derived(group)).collect()
+        choices.collect()
     }
 
-    fn with_derived(rules: &[&Rule]) -> Choice {
-        let own = Choice { lifted: rules[0].entry.lifted.clone(), ..Choice::new(rules) };
+    /// The choice of rules that share their requests, with those of their derived rules.
+    pub(super) fn of_group(rules: &[&Rule], place: usize) -> Choice {
+        let own = Choice { lifted: rules[0].entry.lifted.clone(), ..Choice::new(rules, place) };
         // The rules of a group have the same host and prefix, and so the same exceptions, unless they are closed.
         let derived = rules.iter().map(|rule| &rule.entry.derived).find(|derived| !derived.is_empty());
-        let choices = derived.into_iter().flatten().enumerate().map(|(place, entry)| {
-            let members: Vec<Rule> = rules.iter().map(|rule| rule.derived(place)).collect();
-            Choice { lifted: entry.lifted.clone(), ..Choice::new(&Vec::from_iter(&members)) }
+        let choices = derived.into_iter().flatten().enumerate().map(|(nth, entry)| {
+            let members: Vec<Rule> = rules.iter().map(|rule| rule.derived(nth)).collect();
+            Choice { lifted: entry.lifted.clone(), ..Choice::new(&Vec::from_iter(&members), place) }
         });
         let (weaker, stricter) = choices.partition(|choice| choice.lifted.len() > own.lifted.len());
         Choice { weaker, stricter, ..own }
     }
 
-    fn new(rules: &[&Rule]) -> Choice {
+    fn new(rules: &[&Rule], place: usize) -> Choice {
         let accesses: Vec<Access> = rules.iter().map(|rule| rule.entry.route.access()).collect();
         let all = || rules.iter().copied().zip(&accesses);
         let excluded: Vec<bool> = all().map(|own| all().any(|other| yields(own, other))).collect();
@@ -150,7 +129,14 @@ impl Choice {
         let prefix = rules[0].key().path.clone();
         let responding =
             || rules.iter().map(|rule| &rule.entry.route).filter(|route| route.settings().respond.is_some());
+        let mut roles: Vec<&Role> = rules.iter().filter_map(|rule| rule.role.as_deref()).collect();
+        roles.sort_by_key(|role| !role.is_main);
+
         Choice {
+            place,
+            sources: roles.iter().filter_map(|role| role.source.clone()).collect(),
+            reach: roles.iter().find_map(|role| role.heir.as_ref()).map(|heir| heir.reach),
+            heirs: None,
             folded_prefix: folded(prefix.without_final_slash()),
             prefix,
             restricts_access: accesses.iter().any(Access::is_restricted),
@@ -170,6 +156,25 @@ impl Choice {
 
     pub(super) fn is_guarded(&self) -> bool {
         self.restricts_access || self.has_limits || self.denies
+    }
+
+    /// Whether requests reach an application or files.
+    pub(super) fn serves(&self) -> bool {
+        !self.denies && self.members.iter().any(Member::has_upstream)
+    }
+
+    /// Whether it answers the requests that meet some conditions with a fixed error.
+    pub(super) fn is_refusal(&self) -> bool {
+        self.denies && self.conditions().is_some()
+    }
+
+    /// Whether the choices before it may inherit from it.
+    pub(super) fn passes_on(&self) -> bool {
+        !self.sources.is_empty() || self.is_refusal()
+    }
+
+    pub(super) fn shares_backend_with(&self, other: &Choice) -> bool {
+        self.members.iter().any(|own| other.members.iter().any(|theirs| share_backend(&own.rule, &theirs.rule)))
     }
 
     /// This choice and those of its derived rules, in the order in which a request tries them.
@@ -197,6 +202,26 @@ impl Choice {
     /// See [`Match::path_starts`]. They say nothing about the prefix.
     pub(super) fn path_starts(&self) -> Vec<String> {
         self.conditions().map_or_else(|| vec![String::new()], Match::path_starts)
+    }
+
+    /// The start of each folded path that it may take, for some upstream.
+    pub(super) fn folded_starts(&self) -> Vec<String> {
+        // A path has both the start and the prefix, and the longer one says more.
+        let longer = |start: String| {
+            if start.len() > self.folded_prefix.len() { start } else { format!("{}/", self.folded_prefix) }
+        };
+        self.path_starts().into_iter().map(longer).collect()
+    }
+
+    /// Whether it takes the canonical `path` for some upstream.
+    pub(super) fn may_take(&self, facts: &MatchInput<'_>, path: &str, folded_path: &str) -> bool {
+        below(folded_path, &self.folded_prefix).is_some() && self.test(facts, path, PathComparison::Possibly).is_ok()
+    }
+
+    /// Whether it takes the canonical `path` as it is spelled.
+    pub(super) fn takes_exactly(&self, facts: &MatchInput<'_>, path: &str) -> bool {
+        below(path, self.prefix.without_final_slash()).is_some()
+            && self.test(facts, path, PathComparison::Exactly).is_ok()
     }
 
     /// Tests the conditions, but not the prefix.

@@ -21,12 +21,25 @@ pub(crate) struct MatchInput<'a> {
     pub(super) target: TargetScan<'a>,
     /// The client's address behind any trusted proxies. Few rules ask for it.
     pub(super) client: &'a dyn Fn() -> Option<ClientAddress>,
+    /// Whether the path names a file or a script, so that no upstream adds or drops a final slash.
+    keeps_slash: bool,
 }
 
 impl<'a> MatchInput<'a> {
     #[inline]
     pub(crate) fn new(request: &'a Request<'a>, client: &'a dyn Fn() -> Option<ClientAddress>) -> MatchInput<'a> {
-        MatchInput { request, method: request.method.as_bytes(), target: TargetScan::new(&request.path), client }
+        let target = TargetScan::new(&request.path);
+        MatchInput { request, method: request.method.as_bytes(), target, client, keeps_slash: false }
+    }
+
+    /// The same request from a client that is in no list.
+    pub(super) fn of_stranger(self) -> MatchInput<'a> {
+        MatchInput { client: &|| None, ..self }
+    }
+
+    /// Sets [`MatchInput::keeps_slash`].
+    pub(super) fn with_slash_kept(self, keeps_slash: bool) -> MatchInput<'a> {
+        MatchInput { keeps_slash, ..self }
     }
 
     /// The same request for another path and query.
@@ -118,7 +131,7 @@ pub(super) fn test<'a>(
     compare: PathComparison,
 ) -> Result<(), Mismatch<'a>> {
     let Match { methods, headers, query, clients, not, any, all, .. } = conditions;
-    test_path(conditions, path, compare == PathComparison::Possibly)?;
+    test_path(conditions, path, compare == PathComparison::Possibly, facts.keeps_slash)?;
 
     // Upstreams answer HEAD with their handler for GET.
     let is_method = |own: &str| facts.method.eq_ignore_ascii_case(own.as_bytes());
@@ -166,10 +179,10 @@ pub(super) fn hold_for_plain_address(
     test(conditions, &MatchInput { client: &client, ..*facts }, path, compare).is_ok()
 }
 
-pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool) -> Result<(), Mismatch<'a>> {
+fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool, keeps_slash: bool) -> Result<(), Mismatch<'a>> {
     if let Some(exact) = &conditions.exact
         && exact != path
-        && !(is_lenient && folded(exact).trim_end_matches('/') == folded(path).trim_end_matches('/'))
+        && !(is_lenient && may_be_same(&folded(exact), &folded(path), keeps_slash))
     {
         return Err(Mismatch::Exact(exact));
     }
@@ -183,6 +196,9 @@ pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool)
         && !pattern.regex().is_match(path.as_bytes())
     {
         let matches = |path: &str| {
+            if keeps_slash {
+                return pattern.is_match_ignoring_case(path.as_bytes());
+            }
             let bare = path.trim_end_matches('/');
             [bare, &format!("{bare}/")].iter().any(|path| pattern.is_match_ignoring_case(path.as_bytes()))
         };
@@ -191,6 +207,10 @@ pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool)
         }
     }
     Ok(())
+}
+
+fn may_be_same(a: &str, b: &str, keeps_slash: bool) -> bool {
+    if keeps_slash { a == b } else { a.trim_end_matches('/') == b.trim_end_matches('/') }
 }
 
 fn has<'a>(mut values: impl Iterator<Item = Cow<'a, [u8]>>, wanted: &ValueMatch) -> bool {
@@ -206,6 +226,12 @@ fn has<'a>(mut values: impl Iterator<Item = Cow<'a, [u8]>>, wanted: &ValueMatch)
 pub(crate) fn tests_path(conditions: &Match) -> bool {
     let Match { exact, prefix, regex, not, any, all, .. } = conditions;
     exact.is_some() || prefix.is_some() || regex.is_some() || not.iter().chain(any).chain(all).any(tests_path)
+}
+
+/// Whether any condition, at any depth, is about the client's address.
+pub(super) fn tests_client(conditions: &Match) -> bool {
+    let Match { clients, not, any, all, .. } = conditions;
+    !clients.is_empty() || not.iter().chain(any).chain(all).any(tests_client)
 }
 
 /// The lists in `clients` at any depth: those that select requests, or with `is_negated` those that `not` leaves out.

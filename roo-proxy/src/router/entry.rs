@@ -12,11 +12,11 @@ use super::admitted_by::StrangerRule;
 use super::client_counts::ClientCounts;
 use super::exceptions::{Derived, Lifted};
 use super::identity::identity_headers;
-use super::inheritance::Inheritance;
+use super::inheritance::Inherited;
 use super::log_once::LogOnce;
 use super::metrics::RouteMeasures;
+use super::sticky::default_cookie;
 use crate::tls::Asked;
-use crate::upstream::affinity::{STICKY_PREFIX, stable_hash};
 use crate::upstream::options::Options;
 use crate::upstream::{Upstream, Upstreams};
 
@@ -52,6 +52,8 @@ pub(crate) struct Entry {
     /// `None` if the other rules of its host change nothing about it.
     pub(super) neighbours: Option<Arc<Neighbours>>,
     pub(super) inheritance_log: LogOnce,
+    /// For a version that [some requests](super::inheritance::conditional) get, the id of the entry in the table.
+    made_from: Option<u64>,
     /// The state of its limits, shared with the rules that are derived from it. The types belong to `pipeline`.
     pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
     /// What `max_connections` or `max_in_flight` counts. It outlives an edit, as connections and requests do.
@@ -64,7 +66,7 @@ pub(crate) struct Entry {
 /// What the other rules of a host mean for one rule.
 #[derive(PartialEq)]
 pub(super) struct Neighbours {
-    pub(super) inheritance: Option<Inheritance>,
+    pub(super) inherited: Vec<Inherited>,
     /// The rules that are tried before it, and that keep strangers from it.
     pub(super) stranger_rules: Vec<Arc<StrangerRule>>,
 }
@@ -85,7 +87,7 @@ impl Entry {
     fn with_standby(self, upstreams: Option<Arc<Upstreams>>) -> Entry {
         let standby = |upstreams| {
             let entry = Entry::with_shared(self.origin.clone(), self.route.clone(), upstreams, None);
-            Arc::new(Entry { key: self.key.clone(), ..entry })
+            Arc::new(Entry { key: self.key.clone(), made_from: self.made_from, ..entry })
         };
         Entry { standby: upstreams.map(standby), ..self }
     }
@@ -124,24 +126,34 @@ impl Entry {
 
     /// Call it last: the derived rules copy from this one.
     pub(super) fn with_derived(self, (lifted, derived): (Lifted, Derived)) -> Entry {
-        let derive = |(lifted, route): (Lifted, Route)| {
-            // The application trusts the identity headers of the login, so a client without it must not set them.
-            let own = identity_headers(&route);
-            let all = identity_headers(&self.route).into_iter().chain(self.foreign_identity.iter().cloned());
-            let derived = Entry {
-                foreign_identity: all.filter(|name| !own.contains(name)).collect(),
-                key: self.key.clone(),
-                lifted,
-                neighbours: self.neighbours.clone(),
-                counters: self.counters.clone(),
-                open: self.open.clone(),
-                open_by_client: self.open_by_client.clone(),
-                ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
-            };
-            Arc::new(derived.with_standby(self.standby.as_ref().map(|standby| standby.upstreams.clone())))
-        };
+        let derive = |(lifted, route)| Arc::new(Entry { lifted, ..self.version(route, self.made_from) });
         let derived = derived.into_iter().map(derive).collect();
         Entry { derived, lifted, ..self }
+    }
+
+    /// This rule for the requests that inherit something else than its others do.
+    pub(super) fn with_inherited(&self, route: Route, inherited: Vec<Inherited>) -> Entry {
+        let stranger_rules = self.stranger_rules().to_vec();
+        let neighbours = Some(Arc::new(Neighbours { inherited, stranger_rules }));
+        Entry { neighbours, ..self.version(route, Some(self.id)) }
+    }
+
+    /// An entry for another `route` that shares the upstreams and the counters of this one.
+    fn version(&self, route: Route, made_from: Option<u64>) -> Entry {
+        // The application trusts the identity headers of the login, so a client without it must not set them.
+        let own = identity_headers(&route);
+        let all = identity_headers(&self.route).into_iter().chain(self.foreign_identity.iter().cloned());
+        let version = Entry {
+            foreign_identity: all.filter(|name| !own.contains(name)).collect(),
+            key: self.key.clone(),
+            made_from,
+            neighbours: self.neighbours.clone(),
+            counters: self.counters.clone(),
+            open: self.open.clone(),
+            open_by_client: self.open_by_client.clone(),
+            ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
+        };
+        version.with_standby(self.standby.as_ref().map(|standby| standby.upstreams.clone()))
     }
 
     /// What [`Entry::with_derived`] was given.
@@ -203,6 +215,7 @@ impl Entry {
             lifted: Lifted::new(),
             neighbours: None,
             inheritance_log: LogOnce::default(),
+            made_from: None,
             counters: Arc::default(),
             open: Arc::default(),
             open_by_client: Arc::default(),
@@ -223,10 +236,9 @@ impl Entry {
         Some(self.stripped.as_ref().unwrap_or_else(|| self.prefix()))
     }
 
-    /// The name of its sticky cookie, if it has one. By default, rules that share a host do not overwrite each other's.
+    /// The name of its sticky cookie, if it has one.
     pub(crate) fn sticky_cookie(&self) -> Option<String> {
-        let default = || format!("{STICKY_PREFIX}{:08x}", stable_hash(self.origin.as_bytes()) >> 32);
-        Some(self.route.settings().sticky.on()?.cookie.clone().unwrap_or_else(default))
+        Some(self.route.settings().sticky.on()?.cookie.clone().unwrap_or_else(|| default_cookie(&self.origin)))
     }
 
     /// The route's metric handles, registered by its first request: most of many routes are quiet.
@@ -252,7 +264,7 @@ impl super::RouteTable {
 
     /// Whether the entry's rule was neither changed nor removed.
     pub(crate) fn is_current(&self, entry: &Entry) -> bool {
-        let is_same = |own: &Entry| own.id == entry.id;
+        let is_same = |own: &Entry| own.id == entry.made_from.unwrap_or(entry.id);
         let has =
             |rule: &Arc<Entry>| rule.versions().any(|own| is_same(own) || own.standby.as_deref().is_some_and(is_same));
         entry.key.as_ref().is_none_or(|key| self.entry(key).is_some_and(has))

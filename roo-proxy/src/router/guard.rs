@@ -9,18 +9,22 @@
 //! The tests in `tests/behaviour` send each example; `paths/guard_examples.rs` has those that no other test sends.
 
 mod except;
+mod inherited;
 #[cfg(test)]
 mod plain_test;
 mod scope;
+mod shadowed;
 
+use roo_route::fastcgi::SCRIPT_SUFFIX;
 use roo_route::{Access, Destination};
 
 use super::Entry;
-use super::choice::{Choice, Member};
+use super::choice::Choice;
 use super::conditions::{MatchInput, PathComparison, tests_path};
 use super::index::Index;
+use super::inheritance::conditional::folded_if_needed;
 use super::rewrite::{public_path, rewritten};
-use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
+use super::spelling::{TargetScan, any_reading, below, cleaned};
 use super::upstream_guard::Forwarded;
 
 /// How another path leads to the resource of a request.
@@ -59,6 +63,21 @@ impl AliasKind {
     fn is_guarded_at_own_path(self) -> bool {
         matches!(self, AliasKind::OwnPath | AliasKind::Page | AliasKind::FixedFile | AliasKind::FrontScript)
     }
+
+    /// Whether such a `path` is the name of a file or a script, and not that of a directory or a page.
+    fn is_file(self, path: &str) -> bool {
+        let is_page = matches!(self, AliasKind::Page | AliasKind::ShortUrl) || has_path_info(path);
+        !is_page && !path.ends_with('/')
+    }
+}
+
+/// As `/login.php` is, and `/index.php/login.php` is not.
+fn is_script_name(path: &str) -> bool {
+    path.ends_with(SCRIPT_SUFFIX) && !has_path_info(path)
+}
+
+fn has_path_info(path: &str) -> bool {
+    path.match_indices(SCRIPT_SUFFIX).any(|(at, suffix)| path[at + suffix.len()..].starts_with('/'))
 }
 
 /// Another path of a file or a script.
@@ -172,7 +191,19 @@ impl GuardCheck<'_> {
     /// - Refused: `/x/../admin`.
     /// - Admitted: `/files/a/../B`.
     fn by_spelling(&self) -> Option<usize> {
-        self.covering(AliasKind::Spelling, &self.facts, &|_| true)
+        self.covering(AliasKind::Spelling, &self.facts.with_slash_kept(self.names_file()), &|_| true)
+    }
+
+    /// Whether the requested path is the name of a file or a script that Roo looks up itself. No slash is added to it.
+    ///
+    /// `\.php/` is hidden:
+    /// - Refused: `/login.php`, for an HTTP upstream.
+    /// - Admitted: `/login.php`, for FastCGI.
+    fn names_file(&self) -> bool {
+        let route = &self.entry.route;
+        let path = self.facts.target.path;
+        let name = &path[path.rfind('/').unwrap_or_default()..];
+        route.files().is_some() && name.contains('.') || route.is_fastcgi() && is_script_name(path)
     }
 
     /// A file or a script has the guards of its other paths.
@@ -184,11 +215,12 @@ impl GuardCheck<'_> {
         let Alias { via, path, through } = *alias;
         let changed = self.changed.map(TargetScan::new);
         let public = changed.and_then(|changed| public_path(self.entry, self.facts.target.path, changed.path, path));
-        let facts = &self.facts.with_path(public.as_deref().unwrap_or(path));
+        let facts = &self.facts.with_path(public.as_deref().unwrap_or(path)).with_slash_kept(via.is_file(path));
         let leads_there = |other: &Choice| through.is_none_or(|test| self.is_served_by(other, facts, test));
 
         let is_public = changed.is_none() || public.is_some() || via.is_guarded_at_own_path();
-        if is_public && let Some(place) = self.covering(via, facts, &leads_there) {
+        let covering = || self.covering(via, facts, &leads_there).or_else(|| self.by_https_alias(alias, facts));
+        if is_public && let Some(place) = covering() {
             return Some(place);
         }
 
@@ -211,7 +243,10 @@ impl GuardCheck<'_> {
     ) -> Option<usize> {
         let is_avoided = |other: &Choice| self.avoids(AliasKind::Upstream, other, None) && counts(other);
         let request = Forwarded { entry: self.entry, facts, changed, to_standby: self.to_standby };
-        let entered = self.index.upstream_guards.entered(&self.index.choices, &request, &is_avoided);
+        let avoids_inherited = |heir: &Choice, facts: &MatchInput<'_>, path: &str| {
+            self.avoids_inherited_restriction(AliasKind::Upstream, heir, facts, path)
+        };
+        let entered = self.index.upstream_guards.entered(&self.index.choices, &request, &is_avoided, &avoids_inherited);
         entered.or_else(|| self.by_rewrite(changed?, counts))
     }
 
@@ -287,10 +322,9 @@ impl GuardCheck<'_> {
     /// - Refused: `/install`, which the root rule rewrites to that script.
     /// - Admitted: `/other/install.php`, rewritten to the same name in another directory.
     fn is_served_by(&self, choice: &Choice, facts: &MatchInput<'_>, test: &dyn Fn(&Entry) -> bool) -> bool {
-        let serves = |choice: &Choice| !choice.denies && choice.members.iter().any(Member::has_upstream);
         let holds = |choice: &Choice| choice.members.iter().any(|member| test(&member.entry));
-        let hidden = || self.index.find_where(facts, serves).map(|place| &self.index.choices[place]);
-        holds(choice) || !serves(choice) && hidden().is_some_and(holds)
+        let hidden = || self.index.find_where(facts, Choice::serves).map(|place| &self.index.choices[place]);
+        holds(choice) || !choice.serves() && hidden().is_some_and(holds)
     }
 
     /// A choice that the request avoids, and that may take a reading of the path in `facts`. If the path has too many
@@ -302,23 +336,28 @@ impl GuardCheck<'_> {
     fn covering(&self, via: AliasKind, facts: &MatchInput<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
         let choices = &self.index.choices;
         if self.index.has_one_reading(&facts.target) {
-            let avoids = |other| self.avoids(via, other, Some(facts.target.path)) && counts(other);
+            let path = facts.target.path;
+            let avoids = |other: &Choice| {
+                self.avoids(via, other, Some(path)) && counts(other)
+                    || other.heirs.is_some() && self.avoids_inherited(via, other, (facts, path), counts)
+            };
             return self.index.find(facts).filter(|at| avoids(&choices[*at]));
         }
 
         let mut found = None;
         let is_ambiguous = any_reading(facts.target.path, |path| {
             found = self.index.first_possible(path, facts, |other| {
-                self.avoids(via, other, Some(path))
-                    && other.test(facts, path, PathComparison::Possibly).is_ok()
-                    && counts(other)
+                let may_take = || other.test(facts, path, PathComparison::Possibly).is_ok();
+                let is_guard = self.avoids(via, other, Some(path)) && may_take() && counts(other)
+                    || other.heirs.is_some() && may_take() && self.avoids_inherited(via, other, (facts, path), counts);
+                is_guard && !self.is_shadowed(other, facts, path)
             });
             found.is_some()
         });
         if !is_ambiguous {
             return None;
         }
-        found.or_else(|| choices.iter().position(|other| self.avoids(via, other, None)))
+        found.or_else(|| choices.iter().position(|other| other.heirs.is_some() || self.avoids(via, other, None)))
     }
 
     /// Whether the request's rule and `other` have the same files, or else share a destination.
@@ -342,9 +381,14 @@ impl Index {
     /// `/admin` is restricted, and `/admin/public` is open:
     /// - Refused: `/admin/public/../x`.
     /// - Admitted: `/admin/public/50%25off`.
-    fn first_possible(&self, path: &str, facts: &MatchInput<'_>, test: impl Fn(&Choice) -> bool) -> Option<usize> {
-        let folded_path = (!TargetScan::new(path).is_folded()).then(|| folded(path));
-        let folded_path = folded_path.as_deref().unwrap_or(path);
+    pub(super) fn first_possible(
+        &self,
+        path: &str,
+        facts: &MatchInput<'_>,
+        test: impl Fn(&Choice) -> bool,
+    ) -> Option<usize> {
+        let folded_path = folded_if_needed(path);
+        let folded_path = &*folded_path;
         let places = self.by_folded_path.candidates(folded_path, 0..self.choices.len());
         let candidates = places.map(|place| (place, &self.choices[place]));
         let candidates = candidates.filter(|(_, choice)| below(folded_path, &choice.folded_prefix).is_some());
@@ -357,9 +401,7 @@ impl Index {
             if test(choice) {
                 return Some(place);
             }
-            if below(path, choice.prefix.without_final_slash()).is_some()
-                && choice.test(facts, path, PathComparison::Exactly).is_ok()
-            {
+            if choice.takes_exactly(facts, path) {
                 matched = Some(choice);
             }
         }

@@ -50,7 +50,8 @@ pub(crate) const CLIENT_CERT_HEADERS: [&str; 2] = ["client-cert", "client-cert-c
 impl HostRoutes {
     /// Tells each rule which identity headers an application of the host may trust, and the rule does not set.
     pub(super) fn share_identity_headers(&mut self) {
-        let rules = self.http.rules().chain(self.https.rules()).flat_map(|rules| rules.iter());
+        let origins = self.http.rules().chain(self.https.rules());
+        let rules = origins.flat_map(|rules| rules.with_wildcard());
         // A closed rule has them only as it was written.
         // A rule whose whole path is excepted has them only in its other versions.
         let routes = rules.flat_map(|rule| rule.entry.versions().map(|version| &version.route).chain([rule.written()]));

@@ -13,9 +13,11 @@ use super::Entry;
 use super::choice::{Choice, Member};
 use super::conditions::{MatchInput, tests_path};
 use super::guard::GuardCheck;
+use super::inheritance::conditional::mark_heirs;
+use super::inheritance::report::{Inheritance, InheritanceEffect};
 use super::log_once::LogOnce;
 use super::rewrite::rewritten;
-use super::rules::Rule;
+use super::rules::{Links, Rule, Rules};
 use super::spelling::{TargetScan, cleaned, prefixes};
 use super::start_index::StartIndex;
 use super::upstream_guard::UpstreamGuards;
@@ -70,6 +72,9 @@ pub(crate) struct Index {
     /// Whether any rule has a redirect or a fixed response.
     pub(super) has_replies: bool,
     hidden_path_log: LogOnce,
+    /// See [`Links`].
+    pub(super) wildcard: Option<Arc<Rules>>,
+    pub(super) https: Option<Arc<Rules>>,
 }
 
 /// Which paths may have another reading that leads to a rule that restricts access or has a limit.
@@ -94,7 +99,7 @@ impl SpellingCheck {
 
 impl Index {
     /// `rules` is sorted by key.
-    pub(super) fn new(rules: &[Rule]) -> Index {
+    pub(super) fn new(rules: &[Rule], links: Option<&Links>) -> Index {
         let mut by_prefix: Vec<_> = rules.chunk_by(|a, b| a.key().path == b.key().path).collect();
         by_prefix.sort_by_key(|rules| Reverse(rules[0].key().path.as_str().matches('/').count()));
 
@@ -102,25 +107,30 @@ impl Index {
         let mut prefixes = Map::<Box<str>, _>::default();
         for rules in by_prefix {
             let start = choices.len();
-            choices.extend(Choice::of_prefix(rules));
+            choices.extend(Choice::of_prefix(rules, start));
             prefixes.insert(rules[0].key().path.without_final_slash().into(), start..choices.len());
+        }
+
+        let wildcard = links.and_then(|links| links.wildcard.clone());
+        let https = links.and_then(|links| links.https.clone());
+        if let Some(links) = links {
+            mark_heirs(&mut choices, wildcard.is_some(), &links.policies);
         }
 
         let mut by_conditions = Vec::new();
         let mut by_folded_path = Vec::new();
         let mut places = Map::default();
         for (place, choice) in choices.iter().enumerate() {
-            for start in choice.path_starts() {
-                // A path has both the start and the prefix, and the longer one says more.
-                let is_longer = start.len() > choice.folded_prefix.len();
-                let longer = if is_longer { start.clone() } else { format!("{}/", choice.folded_prefix) };
-                by_folded_path.push((longer, place));
-                by_conditions.push((start, place));
-            }
+            by_conditions.extend(choice.path_starts().into_iter().map(|start| (start, place)));
+            by_folded_path.extend(choice.folded_starts().into_iter().map(|start| (start, place)));
             places.extend(choice.members.iter().map(|member| (member.entry.origin.clone(), place)));
         }
 
-        let spelling = choices.iter().filter(|choice| choice.is_guarded()).map(SpellingCheck::of).max();
+        let own = choices.iter().filter(|choice| choice.is_guarded()).map(SpellingCheck::of);
+        let of_wildcard = wildcard.as_ref().map(|rules| rules.index().spelling);
+        // The search for a file checks its other paths only where there are guards.
+        let of_https = https.as_ref().map(|rules| rules.index()).map(|_| SpellingCheck::NotFolded);
+        let spelling = own.chain(of_wildcard).chain(of_https).max();
         Index {
             root: prefixes.remove("").unwrap_or_default(),
             prefix_bytes_max: prefixes.keys().map(|prefix| prefix.len()).max().unwrap_or_default(),
@@ -130,9 +140,12 @@ impl Index {
             places,
             upstream_guards: UpstreamGuards::new(&choices),
             spelling: spelling.unwrap_or(SpellingCheck::None),
-            hides_paths: choices.iter().any(|choice| choice.denies),
+            hides_paths: choices.iter().any(|choice| choice.denies)
+                || wildcard.as_ref().is_some_and(|it| it.index().hides_paths),
             has_replies: choices.iter().any(|choice| choice.replies),
             hidden_path_log: LogOnce::default(),
+            wildcard,
+            https,
             choices,
         }
     }
@@ -145,7 +158,25 @@ impl Index {
     #[inline]
     pub(crate) fn select(&self, facts: &MatchInput<'_>) -> Result<Option<&Choice>, Failure> {
         let Some(place) = self.find(facts) else { return Ok(None) };
-        self.admit(place, facts, None).map(Some).map_err(|guarded| self.refuse(place, guarded, facts))
+        let choice = self.admit(place, facts, None).map_err(|guarded| self.refuse(place, guarded, facts))?;
+
+        if let Some(refusal) = self.inherited_refusal(place, choice) {
+            let own = &self.choices[place].members[0].entry;
+            own.log_inheritance(|| Inheritance::of_request(refusal, InheritanceEffect::Refused));
+        }
+        Ok(Some(choice))
+    }
+
+    /// The rule of `admitted`, if that is a refusal which the choice at `own` inherits.
+    #[inline]
+    pub(crate) fn inherited_refusal<'a>(&self, own: usize, admitted: &'a Choice) -> Option<&'a Entry> {
+        let first = &*admitted.members[0].entry;
+        (admitted.denies && !self.choices[own].has_rule(first)).then_some(first)
+    }
+
+    /// The choice that has the rule of `entry`.
+    pub(super) fn choice_of(&self, entry: &Entry) -> Option<&Choice> {
+        self.places.get(&entry.origin).map(|place| &self.choices[*place])
     }
 
     #[cold]
@@ -175,7 +206,7 @@ impl Index {
         if !self.has_guards() {
             return false;
         }
-        let own = self.places.get(&entry.origin).into_iter().flat_map(|place| self.choices[*place].versions());
+        let own = self.places.get(&entry.origin).into_iter().flat_map(|place| self.serving(*place, facts).versions());
         let mut members = own.filter(|version| version.lifted == entry.lifted).flat_map(|version| &version.members);
         let member = members.find(|member| member.entry.origin == entry.origin);
         member.is_some_and(|member| self.bypassed_by(member, facts, true).is_some())
@@ -193,7 +224,13 @@ impl Index {
         facts: &MatchInput<'_>,
         refused: Option<&Entry>,
     ) -> Result<&Choice, &Choice> {
-        let (mut versions, mut guard) = (self.choices[own].versions(), &self.choices[own]);
+        let serving = self.serving(own, facts);
+        if self.inherited_refusal(own, serving).is_some() {
+            return Ok(serving);
+        }
+
+        let mut versions = serving.versions();
+        let mut guard = serving;
         refused.and_then(|entry| versions.find(|version| version.lifted == entry.lifted));
         for version in versions.filter(|version| version.lifted.iter().all(|own| facts.is_excepted_by(own))) {
             let Some(bypassed) = self.bypassed(version, facts) else { return Ok(version) };

@@ -25,20 +25,22 @@ pub(crate) mod log_once;
 mod lookup;
 pub(crate) mod metrics;
 mod openings;
+pub(crate) mod order;
 mod origin_settings;
 mod origin_warnings;
 mod overlap;
 mod policies;
 mod policy_findings;
-mod prefix_index;
 mod probe;
 pub(crate) mod rewrite;
 pub(crate) mod rules;
 pub(crate) mod spelling;
 mod start_index;
+mod sticky;
 mod streams;
 pub(crate) mod target;
 mod upstream_guard;
+mod versions;
 pub(crate) mod visits;
 mod warnings;
 
@@ -114,7 +116,7 @@ impl RouteTable {
         table
     }
 
-    /// A rule as it is served: with its named policies merged in, or closed with the reason.
+    /// A rule as it is served: with its named policies and what it inherits for all its requests, or closed with the reason.
     pub fn rule(&self, key: &RuleKey) -> Option<&Route> {
         self.entry(key).map(|entry| &entry.route)
     }
@@ -167,6 +169,17 @@ impl RouteTable {
             HostPattern::Exact(name) => self.exact.get(name),
             HostPattern::Wildcard(suffix) => self.wildcard.get(suffix),
         }
+    }
+
+    /// The hosts with routes of their own that the wildcard `host` would serve otherwise.
+    fn hosts_below<'a>(&'a self, host: &'a HostPattern) -> impl Iterator<Item = (&'a HostName, &'a HostRoutes)> {
+        let suffix = match host {
+            HostPattern::Wildcard(suffix) => Some(suffix),
+            HostPattern::Exact(_) => None,
+        };
+        suffix
+            .into_iter()
+            .flat_map(|suffix| self.exact.iter().filter(|(name, _)| name.parent() == Some(suffix.as_str())))
     }
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use roo_route::{Route, RuleKey, RuleName};
 
-use super::choice::shares_requests;
+use super::order::shares_requests;
 use super::rules::Rule;
 
 /// The parts of a rule that give it its place among the rules of its origin.
@@ -22,24 +22,9 @@ impl<'a> From<&'a Rule> for Placed<'a> {
 
 impl<'a> Placed<'a> {
     /// Among the rules of one prefix, the lowest is tried first.
-    pub(super) fn rank(self) -> impl Ord + use<'a> {
+    fn rank(self) -> impl Ord + use<'a> {
         let name: Option<&RuleName> = self.key.name.as_ref();
         (name.is_none(), Reverse(self.route.settings().priority), name)
-    }
-
-    /// Two rules [have disjoint paths](have_disjoint_paths) unless the longest start of one begins with that of the other.
-    pub(super) fn longest_start(self) -> &'a str {
-        self.path_starts().max_by_key(|start| start.len()).unwrap_or_default()
-    }
-
-    /// Each path that the rule matches starts with all of these.
-    fn path_starts(self) -> impl Iterator<Item = &'a str> {
-        let of_conditions = self.route.settings().matching.iter().flat_map(|conditions| {
-            let prefix = conditions.prefix.as_ref().map(|prefix| prefix.without_final_slash());
-            let regex = conditions.regex.as_ref().and_then(|regex| literal_start(regex.as_str()));
-            [conditions.exact.as_deref(), prefix, regex]
-        });
-        of_conditions.flatten().chain([self.key.path.without_final_slash()])
     }
 }
 
@@ -75,19 +60,4 @@ pub(super) fn is_twin(http: &RuleKey, https: &RuleKey, has_counterpart: bool) ->
     } else {
         is_within(https, http) && !has_counterpart
     }
-}
-
-/// Whether no path can match both rules, as with `/static` and the pattern `^/admin`.
-pub(super) fn have_disjoint_paths(a: Placed<'_>, b: Placed<'_>) -> bool {
-    a.path_starts().any(|own| b.path_starts().any(|theirs| !own.starts_with(theirs) && !theirs.starts_with(own)))
-}
-
-/// What every path that matches `pattern` starts with, if that is evident.
-pub(super) fn literal_start(pattern: &str) -> Option<&str> {
-    let anchored = pattern.strip_prefix('^').filter(|rest| !rest.contains('|'))?;
-    let rest = anchored.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "/-_".contains(c));
-
-    let is_last_optional = rest.starts_with(['?', '*', '{']);
-    let length = anchored.len() - rest.len();
-    anchored.get(..length.saturating_sub(usize::from(is_last_optional)))
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use roo_route::policy::{NamedPolicy, PolicyHosts, PolicyName};
-use roo_route::{Access, HostName, HostPattern, Route, RuleKey, Scheme, Transport};
+use roo_route::{Access, HostName, HostPattern, Restrictions, Route, RuleKey, Scheme, Transport};
 
 use super::RouteTable;
 use super::exceptions::Lifted;
@@ -20,8 +20,8 @@ pub(super) struct NamedPolicies {
     pub(super) exempt: Option<HostPattern>,
     /// The ports on which their client lists cover TCP rules too.
     pub(super) https_ports: Arc<[u16]>,
-    /// See [`RouteTable::set_labels_inherit`].
-    pub(super) labels_inherit: bool,
+    /// See [`RouteTable::set_labels_are_marked`].
+    pub(super) labels_are_marked: bool,
 }
 
 pub(super) struct HostPolicy {
@@ -42,7 +42,7 @@ impl NamedPolicies {
             with_hosts: Arc::default(),
             exempt: None,
             https_ports: Arc::new([Scheme::Https.default_port()]),
-            labels_inherit: true,
+            labels_are_marked: true,
         }
     }
 
@@ -78,10 +78,18 @@ impl NamedPolicies {
         self.merge(&own, &[])
     }
 
-    /// What a route restricts for a request that every `except` of its policies has.
-    pub(super) fn weakest_access(&self, key: &RuleKey, written: &Route) -> Access {
-        let lifted = self.exceptions_for(key, &written.settings().policies);
-        self.merged(key, written, &lifted).as_ref().unwrap_or(written).access()
+    /// What policies restrict on the host of `key`, and not on the `wildcard` above it.
+    pub(super) fn restrictions_of_host(&self, key: &RuleKey, wildcard: &HostPattern) -> Restrictions {
+        let own = self.with_hosts.iter().filter(|own| self.selects(own, key) && own.hosts.rank(wildcard).is_none());
+        own.map(|own| Restrictions::of(own.policy.settings())).collect()
+    }
+
+    /// Whether a policy with `hosts` keeps strangers from all requests of a rule.
+    pub(super) fn refuse_strangers_on(&self, key: &RuleKey) -> bool {
+        self.with_hosts.iter().filter(|own| self.selects(own, key)).any(|own| {
+            Restrictions::of(own.policy.settings()).refuses_strangers()
+                && own.policy.exceptions(&own.name, key).is_none()
+        })
     }
 
     fn merge(&self, own: &Route, covering: &[Covering<'_>]) -> Result<Route, String> {

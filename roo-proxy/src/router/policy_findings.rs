@@ -48,8 +48,8 @@ impl RouteTable {
     }
 
     fn unused_host(&self, own: &HostPolicy, item: &HostPattern) -> Option<Problem> {
-        // `*` cannot be mistyped, and is best written before the first route.
-        if item.is_any() || self.has_rule_within(item, |_| true) {
+        // A policy for `*` or for previews is best written before the first route, and outlives the last one.
+        if item.is_any() || matches!(item, HostPattern::Wildcard(_)) || self.has_rule_within(item, |_| true) {
             return None;
         }
         let unused = |cause: &str, fix: String| Some((format!("has {item} in `hosts`, but {cause}"), fix));

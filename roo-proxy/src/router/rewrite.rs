@@ -132,7 +132,7 @@ pub(crate) struct Url<'a> {
 }
 
 impl Url<'_> {
-    fn origin(&self) -> String {
+    pub(super) fn origin(&self) -> String {
         match self.port.filter(|port| *port != self.scheme.default_port()) {
             Some(port) => format!("{}://{}:{port}", self.scheme, self.host),
             None => format!("{}://{}", self.scheme, self.host),

@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
-use roo_route::policy::{PolicyName, Settings};
-use roo_route::{Access, Origin, OriginSettings, Route, RuleKey};
+use roo_route::policy::{PolicyName, Settings, Sticky};
+use roo_route::{Access, HostPattern, Origin, OriginSettings, Route, RuleKey};
 
 use super::admitted_by::StrangerRule;
 use super::entry::Neighbours;
-use super::exceptions::Lifted;
 use super::index::Index;
+use super::inheritance::unconditional::{self, Decided, Sources};
+use super::inheritance::{Heir, Inherited, Role};
+use super::overlap::Placed;
 use super::policies::NamedPolicies;
-use super::{Entry, inheritance, visits};
+use super::versions::{Versions, Written};
+use super::{Entry, sticky, visits};
 
 /// New routes for rules of one origin. `None` removes the rule.
 pub(super) type Changes = BTreeMap<RuleKey, Option<Route>>;
@@ -23,6 +26,8 @@ pub(crate) struct Rules {
     /// Sorted by key, so the root rule is the first.
     list: Vec<Rule>,
     pub(super) restricts_access: bool,
+    /// `None` if no rule inherits or passes anything on.
+    links: Option<Arc<Links>>,
     /// Built before the table is served, if requests [need it](Rules::needs_index).
     index: OnceLock<Box<Index>>,
     accesses: OnceLock<Vec<[Access; 2]>>,
@@ -33,6 +38,46 @@ pub(crate) struct Rule {
     pub(crate) entry: Arc<Entry>,
     /// The route as it was set, if it is served differently.
     written: Option<Arc<Route>>,
+    pub(super) role: Option<Arc<Role>>,
+}
+
+/// What the rules of an origin depend on, outside that origin.
+pub(super) struct Surroundings<'a> {
+    pub(super) policies: &'a NamedPolicies,
+    /// The origin that would serve the host if it had no routes of its own, if any of its rules passes something on.
+    pub(super) wildcard: Option<&'a Arc<Rules>>,
+    /// For an HTTP origin, the origin to which it would redirect, if that protects or hides anything.
+    pub(super) https: Option<&'a Arc<Rules>>,
+}
+
+impl<'a> Surroundings<'a> {
+    /// For a TCP or UDP rule, which inherits nothing.
+    pub(super) fn of_stream(policies: &'a NamedPolicies) -> Surroundings<'a> {
+        Surroundings { policies, wildcard: None, https: None }
+    }
+
+    /// Whether any of `rules`, which are all rules of one origin, may inherit or pass something on.
+    pub(super) fn may_have_inheritance(&self, rules: &[Placed<'_>]) -> bool {
+        let first = rules[0].key;
+        let may_have_heirs = rules.len() > 1 || matches!(first.origin.host, HostPattern::Wildcard(_));
+        let passes_on =
+            may_have_heirs && rules.iter().any(|rule| rule.route.restricts_access() || is_refusal(rule.route));
+        first.transport.is_none() && (passes_on || self.wildcard.is_some() || self.https.is_some())
+    }
+}
+
+/// A policy that the route names may have the fixed error, but such a route counts as restricted anyway.
+fn is_refusal(route: &Route) -> bool {
+    route.is_block() && route.settings().matching.is_some()
+}
+
+/// What the requests of an origin need to decide their inheritance, and what the hosts below a wildcard need.
+pub(super) struct Links {
+    pub(super) policies: NamedPolicies,
+    /// As in [`Surroundings`], if that or this origin passes something on for some requests only.
+    pub(super) wildcard: Option<Arc<Rules>>,
+    pub(super) https: Option<Arc<Rules>>,
+    sources: Sources,
 }
 
 impl Rule {
@@ -47,7 +92,42 @@ impl Rule {
 
     /// Its derived rule at `place`. A closed rule has none, and stays as it is.
     pub(super) fn derived(&self, place: usize) -> Rule {
-        Rule { entry: self.entry.derived.get(place).unwrap_or(&self.entry).clone(), written: None }
+        Rule { entry: self.entry.derived.get(place).unwrap_or(&self.entry).clone(), ..self.clone() }
+    }
+
+    pub(super) fn heir(&self) -> Option<&Heir> {
+        self.role.as_ref()?.heir.as_ref()
+    }
+
+    /// The `rules` of one choice for the requests that inherit something else than their others do. `inherited` has one item
+    /// for each rule, and `None` for a rule that inherits nothing.
+    pub(super) fn with_inherited(
+        rules: &[Rule],
+        inherited: Vec<Option<Vec<Inherited>>>,
+        policies: &NamedPolicies,
+    ) -> Vec<Rule> {
+        let inherited =
+            rules.iter().zip(inherited).map(|(rule, own)| own.unwrap_or_else(|| rule.entry.inherited().to_vec()));
+        let inherited: Vec<Vec<Inherited>> = inherited.collect();
+        let named =
+            rules.iter().zip(&inherited).flat_map(|(rule, inherited)| named_policies(rule.written(), inherited));
+        let named: Vec<PolicyName> = named.cloned().collect();
+
+        let version = |(rule, inherited): (&Rule, Vec<Inherited>)| {
+            let Rule { entry, role, .. } = rule;
+            let route = rule.written();
+            let closed = rule.settings().closed.as_ref().map(ToString::to_string);
+            let sticky = rule.settings().sticky.on();
+            let written =
+                Written { key: rule.key(), route, closed, inherited: &inherited, sticky, policies, named: &named };
+
+            let mut versions = written.versions();
+            versions.set_origin_settings(route, &entry.route.origin_settings());
+            let served = versions.served.unwrap_or_else(|| route.clone());
+            let entry = entry.with_inherited(served, inherited).with_derived((versions.lifted, versions.derived));
+            Rule { entry: Arc::new(entry), written: Some(Arc::new(route.clone())), role: role.clone() }
+        };
+        rules.iter().zip(inherited).map(version).collect()
     }
 
     pub(super) fn written(&self) -> &Route {
@@ -63,13 +143,11 @@ struct Draft<'a> {
 }
 
 impl Rules {
-    /// The rules after each key has been set to its route or removed; `None` if none is left. `https` is as in
-    /// [`inheritance::of_rules`].
+    /// The rules after each key has been set to its route or removed; `None` if none is left.
     pub(super) fn changed(
         before: Option<&Rules>,
         mut changes: Changes,
-        https: &[Arc<Rules>],
-        policies: &NamedPolicies,
+        surroundings: &Surroundings<'_>,
     ) -> Option<Rules> {
         let mut drafts: Vec<_> =
             before.into_iter().flat_map(Rules::drafts).filter(|draft| !changes.contains_key(draft.key)).collect();
@@ -77,12 +155,12 @@ impl Rules {
             Some(Draft { key, route: Cow::Owned(route.take()?), previous: before.and_then(|rules| rules.get(key)) })
         }));
         drafts.sort_by_key(|draft| draft.key);
-        (!drafts.is_empty()).then(|| Rules::build(drafts, https, policies))
+        (!drafts.is_empty()).then(|| Rules::build(drafts, surroundings))
     }
 
-    /// The same rules after a change of the named policies, or of the host's HTTPS origins.
-    pub(super) fn merged_again(&self, https: &[Arc<Rules>], policies: &NamedPolicies) -> Rules {
-        Rules::build(self.drafts().collect(), https, policies)
+    /// The same rules after a change of their surroundings.
+    pub(super) fn merged_again(&self, surroundings: &Surroundings<'_>) -> Rules {
+        Rules::build(self.drafts().collect(), surroundings)
     }
 
     /// The same rules, with the entries of `previous` for those that it serves in the same way.
@@ -97,7 +175,7 @@ impl Rules {
             Some(old) if is_same(&old.entry, &rule.entry) => Rule { entry: old.entry.clone(), ..rule.clone() },
             _ => rule.clone(),
         };
-        Rules::of(self.list.iter().map(renew).collect())
+        Rules::of(self.list.iter().map(renew).collect(), self.links.clone())
     }
 
     /// The same rules with another [`Entry::foreign_identity`]; `None` if that changes none.
@@ -113,7 +191,7 @@ impl Rules {
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
         }
-        changed.map(Rules::of)
+        changed.map(|list| Rules::of(list, self.links.clone()))
     }
 
     fn drafts(&self) -> impl Iterator<Item = Draft<'_>> {
@@ -124,29 +202,47 @@ impl Rules {
         })
     }
 
-    fn build(drafts: Vec<Draft<'_>>, https: &[Arc<Rules>], policies: &NamedPolicies) -> Rules {
+    fn build(drafts: Vec<Draft<'_>>, surroundings: &Surroundings<'_>) -> Rules {
+        let policies = surroundings.policies;
         let own: Vec<_> = drafts.iter().map(|draft| draft.route.origin_settings()).collect();
         let origin = OriginSettings::of_rules(drafts.iter().map(|draft| draft.key).zip(&own));
         let root = drafts.first().filter(|draft| draft.key.is_root());
         let closed = root.and_then(|root| root.route.origin_closed_reason()).map(str::to_owned);
+
+        let placed: Vec<Placed<'_>> =
+            drafts.iter().map(|draft| Placed { key: draft.key, route: &draft.route }).collect();
+        let Decided { rules: decided, sources } = unconditional::decide(&placed, surroundings);
+        // A version for some requests meets all its sources again, and so those of the wildcard too.
+        let has_versions =
+            placed.iter().any(|rule| rule.route.settings().matching.is_some() && rule.route.restricts_access());
+        let links = (!decided.is_empty()).then(|| Links {
+            policies: policies.clone(),
+            wildcard: surroundings.wildcard.filter(|rules| has_versions || rules.passes_on_by_request()).cloned(),
+            https: surroundings.https.cloned(),
+            sources,
+        });
+        let relations = Relations::of_rules(&placed, decided, surroundings);
+
         let mut named = BTreeMap::<_, Vec<PolicyName>>::new();
-        for draft in &drafts {
-            named.entry(&draft.key.path).or_default().extend_from_slice(&draft.route.settings().policies);
+        for (draft, relations) in drafts.iter().zip(&relations) {
+            named
+                .entry(&draft.key.path)
+                .or_default()
+                .extend(named_policies(&draft.route, relations.inherited()).cloned());
         }
 
-        let neighbours = neighbours(&drafts, https, policies);
-        let finish = |((draft, own), neighbours): ((Draft<'_>, _), _)| {
+        let list = drafts.into_iter().zip(&own).zip(relations).map(|((draft, own), relations)| {
             let named = &named[&draft.key.path];
-            draft.finish(own, &origin, closed.clone(), neighbours, (policies, named))
-        };
-        Rules::of(drafts.into_iter().zip(&own).zip(neighbours).map(finish).collect())
+            draft.finish(own, &origin, closed.clone(), relations, (policies, named))
+        });
+        Rules::of(list.collect(), links.map(Arc::new))
     }
 
-    fn of(mut list: Vec<Rule>) -> Rules {
+    fn of(mut list: Vec<Rule>, links: Option<Arc<Links>>) -> Rules {
         // `collect` reuses the allocation of the drafts, which is 1.5 KiB for one rule.
         list.shrink_to_fit();
         let restricts_access = list.iter().any(|rule| rule.entry.route.restricts_access());
-        Rules { list, restricts_access, index: OnceLock::new(), accesses: OnceLock::new() }
+        Rules { list, restricts_access, links, index: OnceLock::new(), accesses: OnceLock::new() }
     }
 
     /// For each rule: what it restricts [by itself](NamedPolicies::own_access), and as it is served.
@@ -159,7 +255,51 @@ impl Rules {
     pub(crate) fn only(&self) -> Option<&Arc<Entry>> {
         let [rule] = &self.list[..] else { return None };
         let takes_all = rule.key().is_root() && rule.settings().matching.is_none() && rule.settings().weight.is_none();
-        (takes_all && rule.entry.derived.is_empty() && !rule.entry.redirects_to_https()).then_some(&rule.entry)
+        (takes_all && rule.entry.derived.is_empty() && !self.depends_on_other_origins()).then_some(&rule.entry)
+    }
+
+    /// Whether a request may inherit from the wildcard, or be left to HTTPS.
+    pub(super) fn depends_on_other_origins(&self) -> bool {
+        self.links.as_ref().is_some_and(|links| links.wildcard.is_some() || links.https.is_some())
+    }
+
+    /// The wildcard's rules, if some requests inherit from them and others do not.
+    fn wildcard(&self) -> Option<&Rules> {
+        self.links.as_ref()?.wildcard.as_deref()
+    }
+
+    /// These rules, and then those of [that wildcard](Rules::wildcard).
+    pub(crate) fn with_wildcard(&self) -> impl Iterator<Item = &Rule> {
+        self.iter().chain(self.wildcard().into_iter().flat_map(Rules::iter))
+    }
+
+    pub(super) fn sources(&self) -> Option<&Sources> {
+        self.links.as_ref().map(|links| &links.sources).filter(|sources| !sources.is_empty())
+    }
+
+    /// Whether the hosts below this wildcard inherit anything.
+    pub(super) fn passes_on(&self) -> bool {
+        self.sources().is_some() || self.passes_on_by_request()
+    }
+
+    /// Whether they inherit for some requests only: from a rule with a path or with conditions.
+    pub(super) fn passes_on_by_request(&self) -> bool {
+        self.links.is_some()
+            && self.list.iter().any(|rule| {
+                let is_source = rule.role.as_ref().is_some_and(|role| role.source.is_some());
+                let is_partial = !rule.key().path.is_root() || rule.settings().matching.is_some();
+                is_source && is_partial || is_refusal(&rule.entry.route)
+            })
+    }
+
+    /// Whether some of its requests need a login, a listed address or a certificate, or get a fixed error.
+    pub(super) fn protects_or_hides(&self) -> bool {
+        self.wildcard().is_some()
+            || self
+                .list
+                .iter()
+                .flat_map(|rule| rule.entry.versions())
+                .any(|it| it.route.is_protected() || it.is_block())
     }
 
     /// A failover asks the index even about the only rule. TCP and UDP rules have no use for one.
@@ -174,7 +314,7 @@ impl Rules {
 
     #[inline]
     pub(crate) fn index(&self) -> &Index {
-        self.index.get_or_init(|| Box::new(Index::new(&self.list)))
+        self.index.get_or_init(|| Box::new(Index::new(&self.list, self.links.as_deref())))
     }
 
     pub(crate) fn origin(&self) -> &Origin {
@@ -202,66 +342,81 @@ impl Rules {
     }
 }
 
-/// One for each of `drafts`.
-fn neighbours(drafts: &[Draft<'_>], https: &[Arc<Rules>], policies: &NamedPolicies) -> Vec<Option<Arc<Neighbours>>> {
-    let rules: Vec<(&RuleKey, &Route)> = drafts.iter().map(|draft| (draft.key, &*draft.route)).collect();
-    let mut inheritances = inheritance::of_rules(&rules, https, policies).into_iter();
+/// The policies whose exceptions hold for a route, besides those of its host.
+fn named_policies<'a>(route: &'a Route, inherited: &'a [Inherited]) -> impl Iterator<Item = &'a PolicyName> {
+    route.settings().policies.iter().chain(inherited.iter().flat_map(|one| one.source.policies()))
+}
 
-    let all = StrangerRule::before_each(&rules).into_iter().map(|stranger_rules| {
-        let inheritance = inheritances.next().flatten();
-        (inheritance.is_some() || !stranger_rules.is_empty())
-            .then(|| Arc::new(Neighbours { inheritance, stranger_rules }))
-    });
-    all.collect()
+/// What the other rules mean for one rule.
+struct Relations {
+    role: Option<Arc<Role>>,
+    neighbours: Option<Arc<Neighbours>>,
+    sticky: Option<Sticky>,
+}
+
+impl Relations {
+    /// One for each of `rules`.
+    fn of_rules(
+        rules: &[Placed<'_>],
+        decided: Vec<(Role, Vec<Inherited>)>,
+        surroundings: &Surroundings<'_>,
+    ) -> Vec<Relations> {
+        let of_wildcard = surroundings.wildcard.into_iter().flat_map(|rules| rules.iter().map(Placed::from));
+        let all_stranger_rules = StrangerRule::among(rules.iter().copied().chain(of_wildcard));
+        let mut decided = decided.into_iter();
+
+        let all = rules.iter().zip(sticky::shared(rules, surroundings.policies)).map(|(rule, sticky)| {
+            let (role, inherited) = decided.next().unzip();
+            let inherited = inherited.unwrap_or_default();
+            let reach = role.as_ref().and_then(|role| role.heir.as_ref()).map(|heir| heir.reach);
+            let stranger_rules = StrangerRule::of_rule(&all_stranger_rules, *rule, reach);
+
+            let has_neighbours = !inherited.is_empty() || !stranger_rules.is_empty();
+            let neighbours = has_neighbours.then(|| Arc::new(Neighbours { inherited, stranger_rules }));
+            Relations { role: role.map(Arc::new), neighbours, sticky }
+        });
+        all.collect()
+    }
+
+    fn inherited(&self) -> &[Inherited] {
+        self.neighbours.as_ref().map_or(&[], |neighbours| &neighbours.inherited)
+    }
 }
 
 impl Draft<'_> {
-    /// `own` are the settings of the origin that this rule has, and `origin` those that it is served with. `closed` is the
-    /// reason for which the whole origin is closed.
+    /// `own` is what the rule itself says of its origin, and `closed` a reason for which the whole origin is closed.
     fn finish(
         self,
         own: &OriginSettings,
         origin: &OriginSettings,
         closed: Option<String>,
-        neighbours: Option<Arc<Neighbours>>,
+        relations: Relations,
         (policies, named): (&NamedPolicies, &[PolicyName]),
     ) -> Rule {
         let conflict = own.conflict_with(origin).map(|field| {
             format!("its {} differs from that of another rule of the origin: use the same for all", field.path())
         });
-        let inheritance = neighbours.as_ref().and_then(|neighbours| neighbours.inheritance.as_ref());
-        let inherited = inheritance.and_then(|inheritance| inheritance.applied_to(&self.route));
-        let route = inherited.as_ref().unwrap_or(&self.route);
-        let closed = route.settings().closed.as_ref().map(ToString::to_string).or(closed).or(conflict);
-
-        let version = |lifted: &Lifted| {
-            let changed = match closed.clone() {
-                Some(reason) => Some(self.route.to_closed(reason)),
-                None => policies.merged(self.key, route, lifted).or_else(|| inherited.clone()),
-            };
-            let mismatch = changed.as_ref().unwrap_or(&self.route).check(self.key).err();
-            mismatch.map(|mismatch| self.route.to_closed(mismatch.to_string())).or(changed)
+        let written = Written {
+            key: self.key,
+            route: &self.route,
+            closed: self.route.settings().closed.as_ref().map(ToString::to_string).or(closed).or(conflict),
+            inherited: relations.inherited(),
+            sticky: relations.sticky.as_ref(),
+            policies,
+            named,
         };
-
-        let (lifted, mut others) = policies.lifted(self.key, named);
-        let mut changed = version(&lifted);
-        others.retain(|_| changed.as_ref().is_none_or(|served| served.settings().closed.is_none()));
-        let derive = |other: Lifted| {
-            // Lifting a policy must not close the rule.
-            let route = version(&other).filter(|it| it.settings().closed.is_none() || other.len() <= lifted.len());
-            (other, route.or_else(|| changed.clone()).unwrap_or_else(|| Route::clone(&self.route)))
-        };
-        let mut derived = Vec::from_iter(others.into_iter().map(derive));
-
+        let mut versions = written.versions();
         if own != origin {
-            derived.iter_mut().for_each(|(_, route)| route.set_origin_settings(origin));
-            changed.get_or_insert_with(|| Route::clone(&self.route)).set_origin_settings(origin);
+            versions.set_origin_settings(&self.route, origin);
         }
 
-        let (served, written) = match changed {
+        let Versions { served, lifted, derived } = versions;
+        let (served, written) = match served {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
         };
+
+        let Relations { role, neighbours, .. } = relations;
         let derived = (lifted, derived);
         let is_same = |entry: &Entry| std::ptr::eq(&entry.route, &*served) || entry.route == *served;
         let entry = match self.previous.map(|rule| &rule.entry) {
@@ -274,6 +429,6 @@ impl Draft<'_> {
                 Arc::new(entry.with_derived(derived))
             }
         };
-        Rule { entry, written }
+        Rule { entry, written, role }
     }
 }

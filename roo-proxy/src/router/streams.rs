@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roo_route::{HostName, HostPattern, Route, RuleKey, Scheme, Transport};
 
-use super::rules::Rules;
+use super::rules::{Rules, Surroundings};
 use super::{Entry, RouteTable, RuleFinding};
 use crate::map::{Shared, shared};
 
@@ -78,7 +78,8 @@ impl RouteTable {
     pub(super) fn change_stream(&mut self, key: &RuleKey, route: Option<Route>) {
         let before = self.streams.get(key).cloned();
         self.len = self.len + usize::from(route.is_some()) - usize::from(before.is_some());
-        let after = Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &[], &self.policies);
+        let after =
+            Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &Surroundings::of_stream(&self.policies));
         self.log.record(&key.origin.host);
         self.streams.replace(key, after);
     }
@@ -88,7 +89,7 @@ impl RouteTable {
         for rules in users {
             let Some(key) = &rules.first().key else { continue };
             self.log.record(&key.origin.host);
-            self.streams.replace(key, Some(rules.merged_again(&[], &self.policies)));
+            self.streams.replace(key, Some(rules.merged_again(&Surroundings::of_stream(&self.policies))));
         }
     }
 

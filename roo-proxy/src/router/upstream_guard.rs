@@ -40,6 +40,9 @@ pub(super) struct Forwarded<'a> {
     pub(super) to_standby: bool,
 }
 
+/// A question about a choice, for a request of another path.
+pub(super) type PathTest<'a> = dyn Fn(&Choice, &MatchInput<'_>, &str) -> bool + 'a;
+
 type UpstreamId = (DestinationHost, u16);
 
 /// The paths of an upstream that belong to a restricted rule.
@@ -102,7 +105,8 @@ impl UpstreamGuards {
     fn add_areas(&mut self, choices: &[Choice]) {
         let mut by_upstream = Map::<UpstreamId, Vec<usize>>::default();
         let mut of_closed = Vec::new();
-        for (owner, member) in all_members(choices).filter(|(owner, _)| choices[owner.place].restricts_access) {
+        let may_restrict = |choice: &Choice| choice.restricts_access || choice.heirs.is_some();
+        for (owner, member) in all_members(choices).filter(|(owner, _)| may_restrict(&choices[owner.place])) {
             let prefix = rewritten_prefix(&member.entry);
             let prefix = TargetScan::new(&prefix).path;
             for destination in member.entry.route.upstreams() {
@@ -146,18 +150,24 @@ impl UpstreamGuards {
         self.entrances.contains_key(&entry.origin)
     }
 
-    /// The place of the first choice that `counts`, and whose area the request enters.
+    /// The place of the first choice whose area the request enters, and that `counts` or `inherits` a restriction there.
     pub(super) fn entered(
         &self,
         choices: &[Choice],
         request: &Forwarded<'_>,
         counts: &dyn Fn(&Choice) -> bool,
+        inherits: &PathTest<'_>,
     ) -> Option<usize> {
         let entrances = self.entrances.get(&request.entry.origin)?;
         let used = entrances.iter().filter(|entrance| request.to_standby || !entrance.is_standby);
         let firsts = used.filter_map(|entrance| {
             let mut areas = self.candidates(entrance, request).into_iter().map(|number| &self.areas[number]);
-            areas.find(|area| entrance.leads_into(area, choices, request) && counts(&choices[area.owner.place]))
+            areas.find(|area| {
+                let other = &choices[area.owner.place];
+                let is_stricter = !entrance.owner.of(choices).access.is_as_strict_as(&area.owner.of(choices).access);
+                is_stricter && entrance.leads_into(area, choices, request, &|_, _, _| true) && counts(other)
+                    || other.heirs.is_some() && entrance.leads_into(area, choices, request, inherits)
+            })
         });
         firsts.map(|area| area.owner.place).min()
     }
@@ -257,12 +267,18 @@ impl Entrance {
         format!("{}{}", self.base, request.changed.unwrap_or(request.facts.target).path)
     }
 
-    /// Whether the request arrives as one that the stricter rule of `area` would have matched.
-    fn leads_into(&self, area: &Area, choices: &[Choice], request: &Forwarded<'_>) -> bool {
+    /// Whether the request arrives as one that the rule of `area` would have matched, and that `is_restricted` there.
+    fn leads_into(
+        &self,
+        area: &Area,
+        choices: &[Choice],
+        request: &Forwarded<'_>,
+        is_restricted: &PathTest<'_>,
+    ) -> bool {
         let own = self.owner.of(choices);
         let other = area.owner.of(choices);
         let is_comparable = self.owner.place != area.owner.place && (maps_paths(own) || maps_paths(other));
-        if !is_comparable || own.access.is_as_strict_as(&other.access) {
+        if !is_comparable {
             return false;
         }
 
@@ -279,7 +295,8 @@ impl Entrance {
             facts.target.query = query;
             let Some(rest) = below(path, &area_path) else { return false };
             let public = format!("{}{rest}", restricted.prefix.without_final_slash());
-            restricted.test(&facts, if public.is_empty() { "/" } else { &public }, compare).is_ok()
+            let public = if public.is_empty() { "/" } else { &public };
+            restricted.test(&facts, public, compare).is_ok() && is_restricted(restricted, &facts, public)
         };
 
         // If the rule itself points there, that is its author's choice. The client must still stay below its prefix, which a

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use roo_route::HostPattern;
 use roo_route::fields::Field;
 
-use super::choice::shares_requests;
-use super::inheritance::InheritanceEffect;
+use super::order::shares_requests;
 use super::rules::{Rule, Rules};
 use super::{RouteTable, RuleFinding, RuleWarning};
 
@@ -74,9 +73,7 @@ fn of_origin(rules: &Rules) -> Vec<RuleFinding> {
             let fix = "remove auth.basic or auth.jwt, or give each a rule of its own";
             return Some(RuleFinding::new(key, problem, fix).outage());
         }
-
-        let deferred = rule.entry.inheritance().filter(|it| it.effect == InheritanceEffect::Deferred)?;
-        Some(deferred.finding(key).exposure())
+        None
     };
     rules.iter().filter_map(finding).collect()
 }

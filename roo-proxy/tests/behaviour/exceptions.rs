@@ -117,9 +117,9 @@ fn login(except: &[&str]) -> Value {
 
 fn findings(policy: &Value, routes: &[(&str, Value)]) -> Vec<String> {
     let table = table(&[("all", policy.clone())], routes);
-    let inherited = routes.iter().filter_map(|(rule, _)| table.inheritance(&rule.parse().unwrap()));
+    let inherited = routes.iter().flat_map(|(rule, _)| table.inheritance(&rule.parse().unwrap()));
     let findings = table.findings(None).into_iter().map(|finding| format!("{}: {}", finding.problem, finding.fix));
-    findings.chain(inherited.map(ToString::to_string)).collect()
+    findings.chain(inherited.map(|inheritance| inheritance.to_string())).collect()
 }
 
 #[track_caller]

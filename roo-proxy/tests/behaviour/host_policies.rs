@@ -236,7 +236,7 @@ fn an_item_that_changes_no_rule_is_named() {
         ("*", "a.test, a.test/api, api.test/v1/x, */healthz, *.w.test, 10.0.0.0/8", None),
         ("a.test, *.w.test, x.w.test", "a.test/x", None),
         ("compose.yaml, a.test", "a.test/x", Some("has compose.yaml in `hosts`, but no route has such a host")),
-        ("*.b.test, a.test", "a.test/x", Some("has *.b.test in `hosts`")),
+        ("*.b.test, a.test", "a.test/x", None),
         ("x.w.test, a.test", "a.test/x", Some("only the route *.w.test has that name")),
         ("customer.test, a.test", "a.test/x", Some("only the route shop.test has that name")),
         ("dash.test, a.test", "a.test/x", Some("the dashboard's host")),

@@ -106,7 +106,7 @@ fn forwarding() -> Vec<Field> {
             .falls_back_to("http/1.1").value("PROTOCOL"),
         // No named policy can have it: a policy that makes all sites cacheable must not publish the protected ones.
         row("cdn_cache", Flag, "let [caches in front of Roo](headers.md#caches-in-front-of-roo) keep responses that needed a login or a listed address"),
-        row("no_inherit", Flag, "do not keep the login and the client lists of the [routes whose requests it takes](../how-to/path-routing.md#protected-paths)")
+        row("no_inherit", Flag, "do not [inherit](protected-paths.md#inherited-protection) logins, client lists and refusals from other routes")
             .since_level(9),
         // No named policy can have it either: any token could name that policy, and read the files through its own upstream.
         row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
@@ -144,6 +144,8 @@ fn tls() -> Vec<Field> {
             .if_unset("`manual`").without_label().without_flag().on(ALL).example("ci"),
         row("scoped", Flag, "set by Roo if a token without admin rights wrote the route: its bans hold for this route only, `domains.ask` cannot claim names below other hosts, and it serves no directory of `accel_redirect`")
             .without_label().without_flag(),
+        row("translated", Flag, "set by Roo on a route from the labels of Traefik or nginx-proxy, which [inherits less](protected-paths.md#inherited-protection)")
+            .without_label().without_flag().since_level(10),
     ]
 }
 

@@ -146,12 +146,11 @@ impl Settings {
     /// The settings of a route, as opposed to those of a named policy.
     pub(crate) fn read_for_route(tree: &Parsed) -> Option<Settings> {
         let mut settings = Settings::read(tree)?;
-        // For these four, `false` overrides only the policies that the route names. So a route with `"hsts": false` still
+        // For these three, `false` overrides only the policies that the route names. So a route with `"hsts": false` still
         // gets HSTS from a policy with `hosts`, and is stored without the field.
         if settings.policies.is_empty() {
             settings.strip_prefix.unset_if_off();
             settings.hsts.unset_if_off();
-            settings.sticky.unset_if_off();
             settings.maintenance.unset_if_off();
         }
         Some(settings)

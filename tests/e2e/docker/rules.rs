@@ -140,7 +140,7 @@ async fn services_and_containers_share_a_host_and_fail_closed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn roos_labels_inherit_from_level_9_on_and_traefiks_never() -> Result<()> {
+async fn roos_labels_inherit_from_a_wildcard_from_level_10_on_and_traefiks_never() -> Result<()> {
     isolated(async {
         let context = Context::new();
         backends([11, 12, 13]).await?;
@@ -156,16 +156,18 @@ async fn roos_labels_inherit_from_level_9_on_and_traefiks_never() -> Result<()> 
             labelled(container("web", "shop.test", 11), &[("roo.auth.basic", ALICE)]),
             labelled(container("api", "shop.test", 12), &[("roo.path", "/api")]),
             labelled(container("blog", "other.test", 13), &traefik),
+            labelled(container("previews", "*.test", 11), &[("roo.auth.basic", ALICE)]),
         ];
         let daemon = Daemon::start(&context, "manager", State { containers, ..State::default() })?;
 
-        for (level, api) in [("8", "12"), ("9", "401")] {
+        for (level, below_wildcard) in [("9", "13"), ("10", "401")] {
             let start = Start::new(&context, "node").args(daemon.args());
             let mut node = start
                 .args(["--labels-from", "traefik", "--traefik-entrypoints", "web=http", "--feature-level", level])
                 .spawn()
                 .await?;
-            answers(&node, "shop.test", &[("/", false, "401"), ("/api", false, api), ("/api", true, "12")]).await?;
+            answers(&node, "shop.test", &[("/", false, "401"), ("/api", false, "401"), ("/api", true, "12")]).await?;
+            answers(&node, "other.test", &[("/", false, below_wildcard), ("/", true, "13")]).await?;
             answers(&node, "blog.test", &[("/", false, "401"), ("/feed", false, "13")]).await?;
             node.stop().await?;
         }

@@ -22,7 +22,7 @@ pub(super) fn labelled(mut container: Value, labels: &[(&str, &str)]) -> Value {
     container
 }
 
-fn exit(container: &mut Value, code: u8) {
+pub(super) fn exit(container: &mut Value, code: u8) {
     container["State"] = json!("exited");
     container["Status"] = json!(format!("Exited ({code}) 1 second ago"));
     container["NetworkSettings"]["Networks"]["forenet"]["IPAddress"] = json!("");

@@ -4,12 +4,14 @@ use http::Method;
 use serde_json::json;
 
 use super::{ANN, LAN, LOGIN, behind_a_proxy, get, run};
-use crate::support::cluster::Start;
+use crate::support::api::{request, send};
+use crate::support::cluster::{Cluster, Start};
 use crate::support::context::Context;
+use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 #[tokio::test]
-async fn a_new_path_keeps_the_password_unless_the_protections_differ() -> Result<()> {
+async fn a_new_path_keeps_the_password_and_the_lists_of_each_request() -> Result<()> {
     let context = Context::new();
     let node = behind_a_proxy(Start::new(&context, "node")).await?;
     let upstream = super::caches::application().await?.0;
@@ -35,21 +37,10 @@ async fn a_new_path_keeps_the_password_unless_the_protections_differ() -> Result
 
     let posts = json!({ "to": url, "match": { "methods": "POST" }, "allow_clients": [LAN] }).to_string();
     let answer = node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:app.test:http/;posts", posts).await?;
-    ensure!(answer.status == 200 && answer.text().contains("so it answers 503"), "{}", answer.text());
-    assert_eq!(get(&node, "app.test", "/api/users", &[LOGIN]).await?.status, 503);
+    ensure!(answer.status == 200, "{}", answer.text());
+    assert_eq!(get(&node, "app.test", "/api/users", &[LOGIN]).await?.status, 200);
+    assert_eq!(send(node.http, request(Method::POST, "app.test", "/api/users", "")).await?.status, 403);
 
-    let file = json!({ "routes": { "http://app.test/new": url } }).to_string();
-    for (method, path, body) in [
-        (Method::PUT, "/roo/v1/kv/com.roo.host:app.test:http/new/", url.clone()),
-        (Method::POST, "/roo/v1/apply", file),
-    ] {
-        let answer = node.api.call(method, path, body).await?;
-        ensure!(
-            answer.status.is_client_error() && answer.text().contains("protected differently"),
-            "{}",
-            answer.text()
-        );
-    }
     run(&node, &format!("route add http://app.test/new {url} --no-auth")).await?;
     assert_eq!(get(&node, "app.test", "/new", &[]).await?.status, 200);
     Ok(())
@@ -79,4 +70,54 @@ async fn an_opt_out_needs_a_confirmation_also_by_a_policy_and_below_a_closed_rou
     is_refused(Method::PUT, "/roo/v1/kv/com.roo.host:app.test:http/api/", json!({ "to": url, "auth": "none" })).await?;
     assert_eq!(get(&node, "app.test", "/api/users", &[]).await?.status, 503);
     Ok(())
+}
+
+#[tokio::test]
+async fn the_end_of_a_lease_opens_no_route_that_inherits() -> Result<()> {
+    let context = Context::new();
+    let cluster = Cluster::start(&context, 3, &[]).await?;
+    let node = &cluster.nodes[0];
+    let upstream = super::caches::application().await?.0;
+    let url = upstream.url();
+
+    let lease = node.api.call(Method::POST, "/roo/v1/leases", r#"{"ttl": "10m"}"#).await?.json()?;
+    let lease = lease["id"].as_str().unwrap_or_default();
+    let protected = json!({ "to": url, "auth": { "basic": ANN } }).to_string();
+    for host in ["app.test", "removed.test", "alone.test"] {
+        let path = format!("/roo/v1/kv/com.roo.host:{host}:http?lease={lease}");
+        assert_eq!(node.api.call(Method::PUT, &path, protected.clone()).await?.status, 200);
+    }
+    for host in ["app.test", "removed.test"] {
+        run(node, &format!("route add http://{host}/api {url}")).await?;
+    }
+
+    let all_answer = async |host: &str, path: &str, status: u16| {
+        until(&format!("{host}{path} answers {status}"), async || {
+            for node in &cluster.nodes {
+                let answer = get(node, host, path, &[]).await?;
+                ensure!(answer.status == status, "{}", answer.status);
+            }
+            Ok(())
+        })
+        .await
+    };
+    run(node, "route rm http://removed.test --yes").await?;
+    all_answer("removed.test", "/api/users", 200).await?;
+
+    assert_eq!(node.api.call(Method::DELETE, &format!("/roo/v1/leases/{lease}"), "").await?.status, 200);
+    all_answer("alone.test", "/", 404).await?;
+    for node in &cluster.nodes {
+        assert_eq!(get(node, "app.test", "/api/users", &[]).await?.status, 401);
+        assert_eq!(get(node, "app.test", "/api/users", &[LOGIN]).await?.status, 200);
+        assert_eq!(get(node, "app.test", "/", &[LOGIN]).await?.status, 503);
+    }
+
+    until("the kept route is stored", async || {
+        let routes = run(node, "route ls").await?;
+        ensure!(routes.contains("kept:lease") && !routes.contains("alone.test"), "{routes}");
+        Ok(())
+    })
+    .await?;
+    run(node, "route rm http://app.test --yes").await?;
+    all_answer("app.test", "/api/users", 200).await
 }

@@ -101,29 +101,19 @@ async fn no_auth_names_what_else_it_lifts() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_block_that_misses_a_route_or_hides_a_wildcard() -> Result<()> {
+async fn a_block_covers_longer_prefixes_but_hides_a_wildcard() -> Result<()> {
     let context = Context::new();
     let node = behind_a_proxy(Start::new(&context, "node")).await?;
     let bots = || json!({ "match": { "headers": { "user-agent": "GPTBot" } }, "respond": { "status": 403 } });
     let not_found = || json!({ "respond": { "status": 404 } });
-    let hidden = |conditions: Value| json!({ "match": conditions, "respond": { "status": 404 } });
 
     for (rule, route, expected) in [
         ("app.test:http", json!({ "to": APP }), ""),
         ("app.test:http/wiki/", json!({ "to": OTHER }), ""),
-        ("app.test:http/;bots", bots(), "add the same block as the route app.test:http/wiki/;bots"),
-        ("app.test:http/wiki/;bots", bots(), ""),
-        ("app.test:http/blog/", json!({ "to": OTHER }), "is not covered by the block app.test:http/;bots"),
+        ("app.test:http/;bots", bots(), ""),
         ("both.test:http", json!({ "to": APP }), ""),
         ("both.test:https", json!({ "to": APP }), ""),
-        ("both.test:https/metrics/", not_found(), "add the same block as the route both.test:http/metrics/"),
-        ("shop.test:http", json!({ "to": APP }), ""),
-        ("shop.test:http/static/", json!({ "to": APP }), ""),
-        ("shop.test:http/;a", hidden(json!({ "prefix": "/private" })), ""),
-        ("shop.test:http/;b", hidden(json!({ "regex": "^/wp-login.*" })), ""),
-        ("shop.test:http/;c", hidden(json!({ "prefix": "/static/private" })), "is not covered"),
-        ("shop.test:http/;d", hidden(json!({ "regex": "^/statics?/a" })), "is not covered"),
-        ("shop.test:http/;e", hidden(json!({ "regex": "^/old|bak$" })), "is not covered"),
+        ("both.test:https/metrics/", not_found(), ""),
         ("paths.test:http", not_found(), ""),
         ("paths.test:http/api/", json!({ "to": APP }), ""),
         ("*.wide.test:http", json!({ "to": APP }), ""),
@@ -136,6 +126,7 @@ async fn a_block_that_misses_a_route_or_hides_a_wildcard() -> Result<()> {
     }
 
     assert_eq!(get(&node, "app.test", "/wiki/a", &[("user-agent", "GPTBot")]).await?.status, 403);
+    assert_eq!(get(&node, "both.test", "/metrics", &[]).await?.status, 404);
     ensure!(run(&node, "route rm http://a.wide.test").await?.contains("takes all of a.wide.test away"));
     Ok(())
 }

@@ -47,7 +47,7 @@ async fn no_imported_rule_inherits_a_guard_that_nginx_does_not_apply() -> Result
         table.set_rule(&key, route.as_str().map_or_else(|| route.to_string(), str::to_owned).parse()?);
         keys.push(key);
     }
-    ensure!(keys.len() > 4 && keys.iter().all(|key| table.inheritance(key).is_none()), "{imported}");
+    ensure!(keys.len() > 4 && keys.iter().all(|key| table.inheritance(key).is_empty()), "{imported}");
     Ok(())
 }
 

@@ -1,9 +1,14 @@
 //! `allow_lists`, `deny_lists`, `allow_countries` and `deny_countries`.
 
+use roo_route::{Restrictions, Route};
+
 use super::{Decision, Policy};
+use crate::net::client_address::ClientAddress;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::router::Entry;
+use crate::router::inheritance::https::NamedLists;
+use crate::worker::admission::Admission;
 use crate::worker::admission::rules::ClientRule;
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
@@ -30,5 +35,14 @@ impl Policy for ClientRules {
             Some(refusal) => Decision::Reply(context.refuse(refusal)),
             None => Decision::Continue,
         }
+    }
+}
+
+impl NamedLists for Admission {
+    fn refuse(&self, client: ClientAddress, route: &Route, lists: Restrictions) -> bool {
+        let names = lists.names();
+        let mut rules =
+            ClientRule::all_of(route).into_iter().filter(|rule| names.iter().any(|name| name == rule.field));
+        rules.any(|rule| rule.refusal(self, client).is_some())
     }
 }

@@ -6,20 +6,21 @@ use crate::pipeline::explain::Explainer;
 use crate::router::Entry;
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    entry.inheritance().map(|_| Box::new(Inherited) as _)
+    (!entry.inherited().is_empty()).then(|| Box::new(Inherited) as _)
 }
 
 struct Inherited;
 
 impl Policy for Inherited {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        if let Some(inheritance) = explainer.entry.inheritance() {
-            explainer.effect("inherited", format!("the route {inheritance}; {}", inheritance.opt_out()));
+        for inherited in explainer.entry.inherited() {
+            explainer.effect("inherited", format!("the route {}", inherited.report().with_opt_out()));
         }
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        context.entry.log_inheritance();
+        let entry = context.entry;
+        entry.log_inheritance(|| entry.inherited().iter().map(|inherited| inherited.report()));
         Decision::Continue
     }
 }

@@ -174,7 +174,12 @@ fn compare(table: &RouteTable, path: &str, to_standby: bool) -> bool {
 
         // Each choice alone, so that an earlier one does not hide a missing one.
         for (place, choice) in index.choices.iter().enumerate().filter(|(_, choice)| choice.restricts_access) {
-            let found = index.upstream_guards.entered(&index.choices, &forwarded, &|it| std::ptr::eq(it, choice));
+            let found = index.upstream_guards.entered(
+                &index.choices,
+                &forwarded,
+                &|it| std::ptr::eq(it, choice),
+                &|_, _, _| false,
+            );
             let expected = pairs.iter().any(|pair| pair.restricted == place).then_some(place);
             assert_eq!(found, expected, "the area that {path} enters");
         }

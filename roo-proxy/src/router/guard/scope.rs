@@ -41,6 +41,14 @@ impl AliasKind {
             AliasKind::ShortUrl => [UnlessException, UnlessException, No, No],
         }
     }
+
+    pub(super) fn has_restrictions(self) -> bool {
+        self.guards()[0] != GuardScope::No
+    }
+
+    pub(super) fn has_fixed_errors(self) -> bool {
+        self.guards()[1] != GuardScope::No
+    }
 }
 
 impl GuardCheck<'_> {
@@ -65,6 +73,12 @@ impl GuardCheck<'_> {
     /// - Admitted: `/a`, if the root rule has the same list.
     fn avoids_restriction(&self, other: &Choice, scope: GuardScope) -> bool {
         other.restricts_access && self.counts(other, scope, &|theirs| !self.access.is_as_strict_as(theirs))
+    }
+
+    /// Whether `other` has a restriction that counts for such a path, and that the request's rule `lacks`.
+    pub(super) fn lacks_restriction(&self, via: AliasKind, other: &Choice, lacks: &dyn Fn(&Access) -> bool) -> bool {
+        let [scope, ..] = via.guards();
+        self.counts(other, if scope == GuardScope::Always { GuardScope::Yes } else { scope }, lacks)
     }
 
     /// A fixed error counts whatever guards the request's rule has.

@@ -53,7 +53,7 @@ pub(super) fn backends(rule: &Rule) -> impl Iterator<Item = Backend<'_>> {
 
 /// `http://s3/a` and `http://s3/b` are different applications, but `http://s3` reaches both. Different applications may
 /// have the same standby, such as an apology page.
-pub(super) fn share_backend(rule: &Rule, other: &Rule) -> bool {
+pub(in crate::router) fn share_backend(rule: &Rule, other: &Rule) -> bool {
     let is_shared = |a: &Destination, b: &Destination| {
         Backend::of(a) == Backend::of(b) && below(&a.path, &b.path).or(below(&b.path, &a.path)).is_some()
     };

@@ -4,14 +4,14 @@
 
 mod backend;
 mod backend_index;
-mod blocks;
 mod no_auth;
 mod second_names;
 
 use roo_route::{HostName, HostPattern};
 
+pub(super) use self::backend::share_backend;
 pub(super) use self::backend_index::BackendIndex;
-use super::inheritance::InheritanceEffect;
+use super::inheritance::report::InheritanceEffect;
 use super::rules::{Rule, Rules};
 use super::warnings::forwards;
 use super::{RouteTable, RuleFinding};
@@ -27,8 +27,7 @@ impl RouteTable {
         for host in hosts {
             let Some(routes) = self.host(host) else { continue };
             found.extend(self.lifted_by_no_auth(host));
-            found.extend(routes.origins().flat_map(|rules| rules.iter()).filter_map(inherited));
-            found.extend(blocks::bypassed(routes));
+            found.extend(routes.origins().flat_map(|rules| rules.iter()).flat_map(inherited));
             found.extend(routes.origins().filter_map(|rules| self.taken_from_wildcard(rules)));
         }
         found
@@ -53,14 +52,16 @@ impl RouteTable {
     }
 }
 
-/// A rule that is not served as it is written. A deferred inheritance is a lasting finding.
-fn inherited(rule: &Rule) -> Option<RuleFinding> {
-    let inheritance = rule.entry.inheritance().filter(|it| it.effect != InheritanceEffect::Deferred)?;
-    let mut finding = inheritance.finding(rule.key());
-    if !inheritance.is_protected() {
-        finding.problem.push_str(", so it answers 503");
-    }
-    Some(finding)
+/// What a rule inherits for all its requests.
+fn inherited(rule: &Rule) -> impl Iterator<Item = RuleFinding> {
+    rule.entry.inherited().iter().map(|inherited| {
+        let inheritance = inherited.report();
+        let mut finding = inheritance.finding(rule.key());
+        if inheritance.effect == InheritanceEffect::Closed {
+            finding.problem.push_str(", so it answers 503");
+        }
+        finding
+    })
 }
 
 /// A finding about `rule` that names `other`.

@@ -128,5 +128,5 @@ fn is_for_inheritance(open: &Rule, protected: &Rule) -> bool {
     let own = &open.key().origin;
     let theirs = &protected.key().origin;
     let is_http_twin = own.host == theirs.host && own.scheme == Scheme::Http && theirs.scheme == Scheme::Https;
-    own == theirs || is_http_twin && protected.entry.route.restricts_access()
+    own == theirs || is_http_twin
 }

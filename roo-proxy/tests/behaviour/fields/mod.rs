@@ -70,7 +70,7 @@ fn every_policy_field_reaches_a_route_through_a_named_policy() {
 fn every_field_has_a_label_and_a_flag() {
     for field in fields::all()
         .iter()
-        .filter(|field| field.kind() != Kind::Object && !["source", "scoped"].contains(&field.path()))
+        .filter(|field| field.kind() != Kind::Object && !["source", "scoped", "translated"].contains(&field.path()))
     {
         assert!(field.label().or(field.stream_label()).is_some(), "{}", field.path());
         assert!(field.flag().is_some() || field.path() == "to", "{}", field.path());

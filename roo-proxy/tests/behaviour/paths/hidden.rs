@@ -31,15 +31,15 @@ async fn a_removed_prefix_leads_to_no_hidden_path() {
     ];
     bench.control.set_routes(table(&[], &routes));
 
-    let refused =
-        ["/en/data", "/en/data/a", "/en//data", "/en/%64ata", "/en/DATA", "/en/.env", "/de/data/a", "/fr/data/a"];
+    let refused = ["/en/data", "/en/data/a", "/en//data", "/en/%64ata", "/en/DATA", "/de/data/a", "/fr/data/a"];
     for path in refused {
         expect(&bench, &[(&format!("GET {path}"), "400 ambiguous-path")]).await;
     }
     let served = [
         ("GET /en/a", "web /a"),
         ("GET /en/database", "web /database"),
-        ("GET /en/a\nX-Bot: 1", "web /a"),
+        ("GET /en/.env", "404"),
+        ("GET /en/a\nX-Bot: 1", "403"),
         ("GET /en/en/drafts", "web /en/drafts"),
         ("GET /it/data/a", "web /data/a"),
         ("GET /get/a", "web /data/a"),

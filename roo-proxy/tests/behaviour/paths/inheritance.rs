@@ -4,7 +4,7 @@ use roo_proxy::{ExplainRequest, Explanation, RouteTable};
 use roo_route::{Route, Scheme};
 use serde_json::{Value, json};
 
-use super::{expect, key, open, to};
+use super::{expect, key, open, public, start, to};
 use crate::bench::Bench;
 use crate::host_policies::{ANN, policy, table};
 use crate::upstream::Upstream;
@@ -23,7 +23,7 @@ fn password(user: &str) -> Value {
 
 /// What a rule has inherited, or nothing.
 fn inherited(table: &RouteTable, rule: &str) -> String {
-    table.inheritance(&key(rule)).map(ToString::to_string).unwrap_or_default()
+    Vec::from_iter(table.inheritance(&key(rule)).iter().map(ToString::to_string)).join("; ")
 }
 
 fn assert_inherited(table: &RouteTable, cases: &[(&str, &str)]) {
@@ -86,7 +86,7 @@ async fn an_http_rule_redirects_while_it_would_open_a_protected_https_rule() {
     let routes =
         [("shop.test:http", open(&web)), ("shop.test:http/admin", open(&web)), ("shop.test:https/admin", protected)];
     bench.control.set_routes(table(&[], &routes));
-    expect(&bench, &[("GET /", "web /"), ("GET /admin", "308"), ("GET //admin", "400"), ("GET /ADMIN", "400")]).await;
+    expect(&bench, &[("GET /", "web /"), ("GET /admin", "308"), ("GET //admin", "308"), ("GET /ADMIN", "308")]).await;
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_rule_keeps_only_what_it_lacks() {
             ("a:https/;get", "of a:https (allow_clients, auth, deny_countries)"),
             ("a:https/api", "of a:https (allow_clients, auth, deny_countries)"),
             ("a:https/login", "of a:https (allow_clients, deny_countries)"),
-            ("a:https/login/below", "of a:https/login/ (allow_clients, auth, deny_countries)"),
+            ("a:https/login/below", "of a:https/login/ (auth)"),
             ("a:https/list", "of a:https (auth)"),
             ("a:https/hook", ""),
             ("a:https/alone", ""),
@@ -143,7 +143,7 @@ fn the_opt_out_has_the_label_of_a_named_route() {
         ],
     );
     for (rule, setting) in [("a:https/api", "auth=none"), ("b:https/api", "no-inherit=true")] {
-        let opt_out = rules.inheritance(&key(rule)).unwrap().opt_out();
+        let opt_out = rules.inheritance(&key(rule))[0].opt_out();
         assert!(opt_out.contains(&format!("(roo.{setting} or roo.routes.<name>.{setting})")), "{opt_out}");
     }
 }
@@ -173,36 +173,14 @@ fn only_rules_that_take_protected_requests_inherit() {
             ("e:https/static", open),
         ],
     );
-    let same = ["a:https", "a:https/admin;canary", "a:https/shop", "a:http/hook", "b:http", "b:http/admin", "d:https"];
+    let same = ["a:https", "a:https/shop", "a:http/hook", "b:http/admin", "d:https"];
     assert_inherited(&rules, &same.map(|rule| (rule, "")));
     assert_inherited(&rules, &[("a:http", "redirects to HTTPS"), ("c:https/;second", "of c:https/;first")]);
 
     assert_inherited(&rules, &[("e:https/admin/x", "of e:https/;admin"), ("e:https/static", "")]);
 
-    let [warning] = &rules.all_warnings()[..] else { panic!("{:?}", rules.all_warnings()) };
-    assert!(warning.message.starts_with("a:https/admin/;canary gets no requests"), "{warning:?}");
-}
-
-#[test]
-fn a_rule_below_different_protections_is_closed() {
-    let for_posts = |mut route: Value| {
-        route["match"] = json!({"methods": "POST"});
-        route
-    };
-    for (other, is_closed) in
-        [(password(BOB), true), (route(json!({"allow_clients": "10.0.0.0/8"})), true), (password(ANN), false)]
-    {
-        let routes = [
-            ("a:https", password(ANN)),
-            ("a:https/;posts", for_posts(other)),
-            ("a:https/api", route(json!({}))),
-            ("a:https/hook", route(json!({"auth": "none"}))),
-        ];
-        let rules = table(&[], &routes);
-        assert_eq!(rules.inheritance_conflict(&key("a:https/api")).is_some(), is_closed, "{routes:?}");
-        assert_eq!(rules.rule(&key("a:https/api")).unwrap().settings().closed.is_some(), is_closed);
-        assert!(!rules.rule(&key("a:https/hook")).unwrap().restricts_access());
-    }
+    assert_inherited(&rules, &[("a:https/admin;canary", "of a:https/admin/ (auth)")]);
+    assert_eq!(rules.all_warnings(), []);
 }
 
 #[test]
@@ -223,14 +201,173 @@ fn closing_a_protected_rule_opens_no_path_below_it() {
 }
 
 #[test]
-fn routes_from_labels_can_wait_for_the_feature_level() {
-    let labelled = route(json!({"source": "container:api"}));
-    let mut rules =
-        table(&[], &[("a:https", password(ANN)), ("a:https/api", labelled), ("a:https/b", route(json!({})))]);
-    for inherit in [false, true] {
-        rules.set_labels_inherit(inherit);
-        let is_protected = |rule| rules.rule(&key(rule)).unwrap().restricts_access();
-        assert_eq!([is_protected("a:https/api"), is_protected("a:https/b")], [inherit, true]);
-        assert_eq!(rules.all_warnings().len(), usize::from(!inherit));
+fn the_routes_of_other_proxies_inherit_only_on_their_own_host() {
+    let from = |source: &str, is_translated: bool| route(json!({"source": source, "translated": is_translated}));
+    let mut of_file = password(BOB);
+    of_file["source"] = "apply:traefik".into();
+    let mut rules = table(
+        &[],
+        &[
+            ("*.test:https", password(ANN)),
+            ("own.test:https", from("container:own", false)),
+            ("translated.test:https", from("container:other", true)),
+            ("imported.test:https", from("apply:nginx", false)),
+            ("file.test:https", of_file),
+            ("file.test:https/api", from("container:other", true)),
+            ("file.test:https/own", from("container:own", false)),
+            ("manual.test:https", password(BOB)),
+            ("manual.test:https/api", from("container:other", true)),
+        ],
+    );
+    assert_inherited(
+        &rules,
+        &[
+            ("own.test:https", "of *.test:https"),
+            ("translated.test:https", ""),
+            ("imported.test:https", ""),
+            ("file.test:https/api", ""),
+            ("file.test:https/own", "of file.test:https"),
+            ("manual.test:https/api", "of manual.test:https"),
+        ],
+    );
+
+    rules.set_labels_are_marked(false);
+    assert_inherited(&rules, &[("own.test:https", ""), ("file.test:https/own", "of file.test:https")]);
+}
+
+#[test]
+fn a_host_follows_each_change_of_its_wildcard() {
+    let mut rules = table(&[], &[("a.test:https", route(json!({}))), ("a.test:http", route(json!({})))]);
+    let has_user = |rules: &RouteTable, user: &str| rules.rule(&key("a.test:https")).unwrap().to_json().contains(user);
+
+    for user in [ANN, BOB] {
+        rules.set_rule(&key("*.test:https"), password(user).to_string().parse().unwrap());
+        assert!(has_user(&rules, user));
+        assert_inherited(&rules, &[("a.test:http", "redirects to HTTPS")]);
+        assert_eq!(rules.heirs(&key("*.test:https")), [&key("a.test:https")]);
     }
+
+    rules.remove_rule(&key("*.test:https"));
+    assert_inherited(&rules, &[("a.test:https", ""), ("a.test:http", "")]);
+}
+
+#[test]
+fn a_password_by_a_policy_for_one_host_replaces_that_of_the_wildcard() {
+    let policies = [("own", json!({"hosts": "a.test", "auth": {"basic": BOB}}))];
+    let rules = table(&policies, &[("*.test:https", password(ANN)), ("a.test:https", route(json!({})))]);
+    let served = rules.rule(&key("a.test:https")).unwrap().to_json();
+    assert!(served.contains("bob:") && !served.contains("closed"), "{served}");
+}
+
+#[tokio::test]
+async fn a_password_for_some_requests_leaves_the_others_open() {
+    let web = Upstream::echo("web").await;
+    let api = Upstream::echo("api").await;
+    let bench = start(&[
+        ("shop.test:http", open(&web)),
+        (
+            "shop.test:http/;admin",
+            to(&web, json!({"auth": {"basic": ANN}, "match": {"regex": r"^/(admin|login)|\.pdf$"}})),
+        ),
+        ("shop.test:http/;posts", to(&web, json!({"allow_clients": [], "match": {"methods": "POST"}}))),
+        ("shop.test:http/api", open(&api)),
+        ("shop.test:http/v1", to(&api, json!({"strip_prefix": true, "auth": "none"}))),
+    ]);
+    let as_ann = AS_ANN.replace("/api/users", "/api/a.pdf");
+    expect(
+        &bench,
+        &[
+            ("GET /api/users", "api /api/users"),
+            ("POST /api/users", "403"),
+            ("GET /api/a.pdf", "401"),
+            (&as_ann, "api /api/a.pdf"),
+            ("GET /api/a.PDF", "400"),
+            ("GET /api/a.pdf;x", "400"),
+            ("GET /v1/api/a.pdf", "400"),
+            ("GET /v1/api/users", "api /api/users"),
+        ],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_list_for_some_requests_does_not_replace_the_password_of_the_wildcard() {
+    let web = Upstream::echo("web").await;
+    let bench = start(&[
+        ("*.test:http", to(&web, json!({"auth": {"basic": ANN}}))),
+        ("shop.test:http/;posts", to(&web, json!({"allow_clients": "127.0.0.1", "match": {"methods": "POST"}}))),
+        ("shop.test:http/api", open(&web)),
+    ]);
+    expect(&bench, &[("GET /api/users", "401"), ("POST /api/users", "401")]).await;
+}
+
+#[tokio::test]
+async fn a_refusal_by_path_holds_for_the_same_application() {
+    let web = Upstream::echo("web").await;
+    let api = Upstream::echo("api").await;
+    let bench = start(&[
+        ("shop.test:http", open(&web)),
+        ("shop.test:http/;hidden", json!({"match": {"regex": r"\.log$|/\."}, "respond": {"status": 404}})),
+        ("shop.test:http/var", open(&web)),
+        ("shop.test:http/.well-known", open(&web)),
+        ("shop.test:http/api", open(&api)),
+    ]);
+    expect(
+        &bench,
+        &[
+            ("GET /var/app.log", "404"),
+            ("GET /var/app.LOG", "400"),
+            ("GET /var/a.css", "web /var/a.css"),
+            ("GET /.well-known/a", "web /.well-known/a"),
+            ("GET /api/app.log", "api /api/app.log"),
+        ],
+    )
+    .await;
+
+    let mut asked = ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None);
+    asked.path = "/var/app.log".to_owned();
+    let effect = bench.control.explain(&asked).await.policies.remove(0).effect;
+    assert!(effect.contains("shop.test:http/;hidden refuses") && effect.contains("no_inherit"), "{effect}");
+}
+
+#[tokio::test]
+async fn http_serves_no_other_path_of_a_file_that_https_protects() {
+    let root = tempfile::tempdir().unwrap();
+    for name in ["pay.html", "open.html"] {
+        std::fs::write(root.path().join(name), name).unwrap();
+    }
+    let files = json!({"to": format!("file:{}", root.path().display()), "files": {"try": ["{path}", "{path}.html"]}});
+    let mut protected = files.clone();
+    protected["auth"] = json!({"basic": ANN});
+
+    let bench = Bench::with_file_root(root.path());
+    let routes =
+        [("shop.test:http", files.clone()), ("shop.test:https", files), ("shop.test:https/pay.html", protected)];
+    bench.control.set_routes(table(&[], &routes));
+    expect(&bench, &[("GET /open", "200"), ("GET /pay.html", "308"), ("GET /pay", "400")]).await;
+}
+
+#[tokio::test]
+async fn a_spelling_that_an_earlier_rule_takes_has_no_guard() {
+    let web = Upstream::echo("web").await;
+    let other = Upstream::echo("other").await;
+    let exactly = |path: &str, mut document: Value| {
+        document["match"] = json!({"exact": path});
+        document
+    };
+    let guard = |path| exactly(path, to(&web, json!({"allow_clients": []})));
+    let bench = start(&[
+        ("shop.test:http", open(&web)),
+        ("shop.test:http/;1", exactly("/app", json!({"redirect": "/app/"}))),
+        ("shop.test:http/;2", exactly("/same", public(&web))),
+        ("shop.test:http/;3", exactly("/other", public(&other))),
+        ("shop.test:http/;4", exactly("/moved", json!({"redirect": "/elsewhere"}))),
+        ("shop.test:http/;5", guard("/app")),
+        ("shop.test:http/;6", guard("/same")),
+        ("shop.test:http/;7", guard("/other")),
+        ("shop.test:http/;8", guard("/moved")),
+    ]);
+    let cases =
+        [("GET /app/", "web /app/"), ("GET /same/", "web /same/"), ("GET /other/", "400"), ("GET /moved/", "400")];
+    expect(&bench, &cases).await;
 }

@@ -9,6 +9,7 @@ mod hidden;
 mod inheritance;
 pub(crate) mod lenient_upstreams;
 mod matching;
+mod model;
 mod mounted;
 mod rewrites;
 mod shares;

@@ -56,7 +56,7 @@ pub(crate) fn effects(
 ) -> Vec<(RuleKey, Effect)> {
     let has_policy = |table: &RouteTable, rule: &RuleKey| {
         !(table.host_policies(rule).is_empty() && table.exceptions(rule).is_empty())
-            || table.inheritance(rule).is_some_and(roo_proxy::Inheritance::is_protected)
+            || !table.inheritance(rule).is_empty()
     };
     let covered = rules.filter(|rule| has_policy(before, rule) || has_policy(after, rule));
     let of_rule = |rule: RuleKey| {

@@ -13,6 +13,7 @@ pub(crate) mod file;
 mod findings;
 pub(crate) mod history;
 mod host_policies;
+pub(crate) mod kept;
 pub(crate) mod level;
 pub(crate) mod literals;
 mod logins;
@@ -203,7 +204,15 @@ pub(crate) fn publish(
 
     let watches = context.loading.track("routes", Watches::new(&context.store, TableBuilder::PREFIXES));
     let (overrides, override_updates) = mpsc::channel(1);
-    essential::spawn(follow(context.store.clone(), watches, builder, visited, override_updates, send));
+    essential::spawn(follow(
+        context.store.clone(),
+        context.vault.clone(),
+        watches,
+        builder,
+        visited,
+        override_updates,
+        send,
+    ));
     history::start(context);
     credentials::start_encrypting(context);
     let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides }));
@@ -212,6 +221,7 @@ pub(crate) fn publish(
 
 async fn follow(
     store: roo_kv::Store,
+    vault: Arc<crate::store::vault::Vault>,
     mut watches: Tracked<Watches<4>>,
     mut builder: TableBuilder,
     mut visited: watch::Receiver<BTreeSet<String>>,
@@ -219,11 +229,15 @@ async fn follow(
     send: impl Fn(&TableBuilder, bool),
 ) -> Result<(), WatchError> {
     let batches = watches.next_all().await?;
-    builder.state.table.set_labels_inherit(store.feature_level() >= level::LABELS_INHERIT);
+    builder.state.table.set_labels_are_marked(store.feature_level() >= level::LABELS_MARKED);
     builder.apply_all(batches);
     send(&builder, !builder.names.is_empty());
 
-    let mut labels_must_inherit = std::pin::pin!(level::labels_must_inherit(store.clone()));
+    let (pending, pending_changes) = watch::channel(builder.kept.pending().clone());
+    let (removed_sender, mut removed) = mpsc::channel(1);
+    tokio::spawn(kept::write_pending(store.clone(), vault, pending_changes, removed_sender));
+
+    let mut labels_marked = std::pin::pin!(level::labels_marked(store.clone()));
 
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -243,25 +257,31 @@ async fn follow(
                 let _ = done.send(());
                 continue;
             }
+            Some(key) = removed.recv() => {
+                names_changed = builder.release(&[key]);
+            }
             _ = retry.tick(), if builder.has_failed() => {
                 if !builder.retry() {
                     continue;
                 }
                 names_changed = true;
             }
-            () = &mut labels_must_inherit, if !builder.state.table.labels_inherit() => {
-                builder.state.table.set_labels_inherit(true);
+            () = &mut labels_marked, if !builder.state.table.labels_are_marked() => {
+                builder.state.table.set_labels_are_marked(true);
                 names_changed = false;
             }
             batches = watches.next_all() => {
                 let batches = batches?;
-                if store.feature_level() >= level::LABELS_INHERIT {
-                    builder.state.table.set_labels_inherit(true);
+                if store.feature_level() >= level::LABELS_MARKED {
+                    builder.state.table.set_labels_are_marked(true);
                 }
                 names_changed = builder.apply_all(batches);
             }
         }
         send(&builder, names_changed);
+        if *pending.borrow() != *builder.kept.pending() {
+            pending.send_replace(builder.kept.pending().clone());
+        }
     }
 }
 

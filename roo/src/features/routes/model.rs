@@ -133,8 +133,26 @@ pub(crate) struct InheritedProtection {
     pub(crate) from: String,
     /// Such as `auth` and `allow_clients`.
     pub(crate) fields: Vec<String>,
-    /// Whether the route is for HTTP, and redirects to HTTPS instead of serving requests.
+    /// Whether the route is for HTTP, and redirects the protected requests to HTTPS.
     pub(crate) redirects: bool,
+    /// Whether that holds only for the requests that both routes match.
+    #[serde(default)]
+    pub(crate) conditional: bool,
+}
+
+impl InheritedProtection {
+    /// `None` if the route has a fixed error from the other one, or is closed because of it.
+    pub(crate) fn of(inheritance: &roo_proxy::Inheritance) -> Option<Self> {
+        let redirects = inheritance.effect == roo_proxy::InheritanceEffect::Redirected;
+        let fields = inheritance.fields();
+        let from = inheritance.from.to_string();
+        (redirects || !fields.is_empty()).then_some(Self {
+            from,
+            fields,
+            redirects,
+            conditional: inheritance.is_conditional,
+        })
+    }
 }
 
 /// Whether a route serves its clients, as all nodes see it.

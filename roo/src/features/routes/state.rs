@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roo_kv::{Key, Revision, Store};
-use roo_proxy::{InheritanceEffect, RouteTable};
+use roo_proxy::RouteTable;
 use roo_route::policy::{NamedPolicy, PolicyName};
 use roo_route::{HostName, Route, RuleKey, ShellWord};
 use rpds::RedBlackTreeMapSync;
@@ -191,12 +191,7 @@ impl State {
             row.protected = Some(self.table.rule(&rule).is_some_and(Route::restricts_access));
             let covering = self.table.host_policies(&rule).into_iter().map(ToString::to_string);
             row.host_policies = covering.collect();
-            row.inherited =
-                self.table.inheritance(&rule).filter(|it| it.is_protected()).map(|it| InheritedProtection {
-                    from: it.from.to_string(),
-                    fields: it.fields().into_iter().map(str::to_owned).collect(),
-                    redirects: it.effect == InheritanceEffect::Redirected,
-                });
+            row.inherited = self.table.inheritance(&rule).iter().find_map(InheritedProtection::of);
             row.paused = Some(self.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
             if let Some(reason) = self.reserved(&rule).as_deref().or(self.closed(&rule)) {
                 row.error = Some(reason.to_owned());

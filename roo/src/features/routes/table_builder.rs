@@ -10,6 +10,7 @@ use roo_route::policy::{NamedPolicy, PolicyName};
 use roo_route::{Origin, Route, RouteError, RuleKey, Switch};
 
 use super::dashboard::SsoRoute;
+use super::kept::Kept;
 use super::pause::Target;
 use super::{LocalOverrides, State, Stored, StoredPolicy, value};
 use crate::store::keys;
@@ -35,6 +36,7 @@ pub(super) struct TableBuilder {
     policy_hosts: BTreeMap<PolicyName, Bytes>,
     /// Changes of one origin that wait for [`TableBuilder::flush_rules`].
     pending: Vec<(RuleKey, Option<Route>)>,
+    pub(super) kept: Kept,
 }
 
 impl TableBuilder {
@@ -53,6 +55,7 @@ impl TableBuilder {
             failed,
             policy_hosts: BTreeMap::new(),
             pending: Vec::new(),
+            kept: Kept::default(),
         }
     }
 
@@ -67,13 +70,27 @@ impl TableBuilder {
     /// Applies changes of routes. Returns whether the names have changed.
     pub(super) fn apply(&mut self, batch: Batch) -> bool {
         self.state.revisions.routes = batch.revision;
+        if batch.reset {
+            self.kept.on_reset();
+        }
+
         let mut changes = changes(batch, self.state.routes.keys().cloned());
         // Brings the rules of each origin together.
         changes.sort_by(|a, b| a.0.cmp(&b.0));
         let origins: BTreeSet<Origin> =
             changes.into_iter().filter_map(|(key, entry)| self.set_route(key, entry)).collect();
         self.flush_rules();
-        origins.iter().filter(|origin| self.note_name(origin)).count() > 0
+        let unused = self.kept.update(&self.state);
+        self.release(&unused) | (origins.iter().filter(|origin| self.note_name(origin)).count() > 0)
+    }
+
+    /// Stops serving the [kept](super::kept) routes under `keys` from memory. Returns whether the names have changed.
+    pub(super) fn release(&mut self, keys: &[Key]) -> bool {
+        let released = keys.iter().filter(|key| self.kept.release(key));
+        let rules: Vec<RuleKey> = released.filter_map(|key| keys::rule_of(key.as_str())).collect();
+        rules.iter().for_each(|rule| self.change_rule(rule, None));
+        self.flush_rules();
+        rules.iter().filter(|rule| self.note_name(&rule.origin)).count() > 0
     }
 
     pub(super) fn apply_policies(&mut self, batch: Batch) {
@@ -132,9 +149,10 @@ impl TableBuilder {
         self.failed.remove(&key);
         let rule = canonical_rule(&key);
         let Some(entry) = entry else {
+            let kept = self.kept.on_delete(&key, self.state.routes.get(&key).and_then(Stored::route));
             self.state.routes.remove(&key);
             let rule = rule.ok()?;
-            self.change_rule(&rule, None);
+            self.change_rule(&rule, kept);
             return Some(rule.origin);
         };
         let served = rule.as_ref().ok().map(|rule| rule.origin.clone());
@@ -145,6 +163,7 @@ impl TableBuilder {
                 Err(error)
             }
         };
+        self.kept.on_put(&key, parsed.as_ref().ok().map(|(_, route)| route), entry.lease);
         self.state.routes.insert(key, Stored { revision: entry.mod_revision, parsed, served: served.clone() });
         served
     }

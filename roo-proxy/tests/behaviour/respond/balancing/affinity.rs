@@ -115,3 +115,32 @@ async fn a_key_has_the_same_instance_on_every_proxy_and_keeps_it_when_another_fa
     set_route(&first, &json!({"to": [a.url(), b.url()], "balance": "hash", "hash_by": "header:X-User"}));
     assert_ne!(served_by(&ask(&first, "/", "").await), served_by(&ask(&first, "/", "").await));
 }
+
+#[tokio::test]
+async fn routes_with_the_same_destinations_share_the_cookie() {
+    let a = Upstream::echo("a").await;
+    let b = Upstream::echo("b").await;
+    let both = json!([a.url(), b.url()]);
+    let bench = Bench::start();
+    let mut table = crate::host_policies::table(&[], &[("shop.test:http", json!({"to": both, "sticky": true}))]);
+    for (path, route) in [
+        ("login", json!({"to": [b.url(), a.url()], "rate_limit": "100/s"})),
+        ("free", json!({"to": both, "sticky": false})),
+        ("other", json!({"to": a.url()})),
+    ] {
+        table.set_rule(&format!("shop.test:http/{path}").parse().unwrap(), route.to_string().parse().unwrap());
+    }
+    bench.control.set_routes(table);
+
+    for (first, then) in [("/", "/login"), ("/login", "/")] {
+        let response = ask(&bench, first, "").await;
+        let header = format!("Cookie: {}\r\n", cookie(&response).unwrap());
+        for _ in 0..3 {
+            let next = ask(&bench, then, &header).await;
+            assert_eq!((served_by(&next), cookie(&next)), (served_by(&response), None), "{first}");
+        }
+    }
+    for path in ["/free", "/other"] {
+        assert_eq!(cookie(&ask(&bench, path, "").await), None, "{path}");
+    }
+}

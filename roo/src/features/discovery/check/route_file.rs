@@ -125,12 +125,10 @@ fn check(sources: &[Source]) -> Result<Report, String> {
     let keys: Vec<_> = rules.iter().map(|(rule, _)| rule.clone()).collect();
     table.change_rules(rules);
     for rule in &keys {
-        let Some(inheritance) = table.inheritance(rule) else { continue };
-        let text = format!("{inheritance}; {}", inheritance.opt_out());
-        if table.inheritance_conflict(rule).is_some() {
-            conflicts.push(EntryProblem::new(EntryKind::Route, &rule.to_string(), format!("it {text}")));
-        } else if inheritance.is_protected() {
-            report.notes.insert(format!("route {rule} {text}"));
+        // A route counts as closed here if it names a policy that only the cluster has.
+        for inheritance in table.inheritance(rule).iter().filter(|it| it.effect != roo_proxy::InheritanceEffect::Closed)
+        {
+            report.notes.insert(format!("route {rule} {inheritance}; {}", inheritance.opt_out()));
         }
     }
 

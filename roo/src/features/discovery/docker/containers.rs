@@ -13,7 +13,7 @@ use roo_kv::{Batch, Entry, Error, Event, Key, LeaseId, Revision, Status, Store, 
 use roo_route::Route;
 use tokio::sync::watch;
 
-use super::change::Change;
+use super::change::{self, Change};
 use super::daemon::Addresses;
 use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRules, service_of};
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
@@ -21,7 +21,7 @@ use super::plan::tell;
 use super::plan_inputs::PlanInputs;
 use super::{SwarmState, document, level, origins, rollout, stopped};
 use crate::features::routes::stopped::{Stopped, StoppedList};
-use crate::features::routes::{Routes, value};
+use crate::features::routes::{self, RouteCache, Routes, kept, value};
 use crate::store::vault::Vault;
 use crate::store::{keys, mirror, put_or_delete};
 
@@ -80,6 +80,7 @@ pub(super) struct ContainerWriter {
     unhealthy: UnhealthyContainers,
     /// The routes that this node's proxy has loaded.
     served: watch::Receiver<Option<Routes>>,
+    cache: RouteCache,
     inputs: PlanInputs,
     addresses: watch::Receiver<Addresses>,
     writes: rollout::Writes,
@@ -147,6 +148,7 @@ impl ContainerWriter {
             expiring_leases: BTreeSet::new(),
             unhealthy: UnhealthyContainers::default(),
             served: swarm.routes.follow(),
+            cache: swarm.routes.clone(),
             inputs: PlanInputs::default(),
             addresses,
             writes: rollout::Writes::new(loaded),
@@ -338,7 +340,10 @@ impl ContainerWriter {
         containers: &Containers<'_>,
         status: &Status,
     ) -> Vec<Change> {
-        let (routes, mut conflicts) = plan(snapshot, stored_routes, containers, level::lag(&self.store).as_ref());
+        let served = self.cache.state();
+        let lag = level::lag(&self.store);
+        let (mut routes, mut conflicts) = plan(snapshot, (stored_routes, &served.routes), containers, lag.as_ref());
+        change::keep_inherited(&mut routes, SOURCE_PREFIX, snapshot, &served);
         if status.members.len() > 1 {
             conflicts.extend(unreachable_containers(snapshot, containers));
         }
@@ -387,7 +392,7 @@ fn services_with_pending_routes<'a>(
         Change::Put { key, route, .. } => {
             [in_store(key), service_of(SOURCE_PREFIX, route).filter(|service| with_routes.contains(service))]
         }
-        Change::Delete { key, .. } => [in_store(key), None],
+        Change::Delete { key, .. } | Change::Keep { key, .. } => [in_store(key), None],
     });
     unloaded.flat_map(|key| [in_store(key), in_proxy(key)]).chain(unwritten).flatten().collect()
 }
@@ -448,16 +453,22 @@ impl Containers<'_> {
     }
 }
 
-/// What to write so that the routes of this node's containers are there, and no others on its lease.
+/// What to write so that the routes of this node's containers are there, and no others on its lease. `served` has the
+/// routes of other writers too.
 fn plan(
     snapshot: &Snapshot,
-    stored_routes: &StoredRoutes,
+    (stored_routes, served): (&StoredRoutes, &Routes),
     containers: &Containers<'_>,
     lag: Option<&level::Lag>,
 ) -> (Vec<Change>, Vec<Conflict>) {
     let own = || stored_routes.iter().filter(|(_, stored)| stored.lease == Some(containers.own));
     let stored_rules: StoredRules<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
     let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
+    let of_other_writer = |key: &Key| {
+        let stored = stored_routes.get(key).filter(|stored| stored.lease != Some(containers.own))?;
+        served.get(key).filter(|served| served.revision == stored.revision).and_then(routes::Stored::route)
+    };
+    desired_rules.protect_holders(of_other_writer);
     if let Some(lag) = lag {
         level::withhold_unsupported(&mut desired_rules, lag);
     }
@@ -485,12 +496,17 @@ fn plan(
                 }
                 let takes_over = || {
                     containers.stopped.has_route(&key, stored.revision)
+                        || of_other_writer(&key).is_some_and(|stored| kept::yields_to(stored, &desired.route))
                         || containers.should_take_over(stored, desired.service, &desired.rule.to_string())
                 };
                 match is_own || takes_over() || stored.would_expose(&desired) {
                     true if !(is_own && is_same) => Some(stored.revision),
                     false if !is_same => {
-                        conflicts.push(desired.conflict("another route already has this origin").lost());
+                        let conflict = of_other_writer(&key).and_then(|stored| desired.conflict_with_kept(stored));
+                        conflicts.push(
+                            conflict
+                                .unwrap_or_else(|| desired.conflict("another route already has this origin").lost()),
+                        );
                         continue;
                     }
                     _ => continue,

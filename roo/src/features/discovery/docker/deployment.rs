@@ -118,7 +118,7 @@ impl SwarmState {
             false => plan::Plan { changes: Vec::new(), conflicts: self.conflicts.borrow().clone() },
         };
         found.add_labels(&snapshot, &plan.conflicts, SOURCE_PREFIX, &routes);
-        for Change::Put { key, .. } | Change::Delete { key, .. } in &plan.changes {
+        for key in plan.changes.iter().map(Change::key) {
             let Some(rule) = keys::rule_of(key.as_str()) else { continue };
             let cause = format!("the new labels of route {rule} are not stored yet");
             found.add([rule.to_string()], Stage::Unstored, "", &Problem { cause, fix: String::new() });

@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use roo_docker::{Claim, Closed, LabelRoute, Service, Settled, Snapshot, settle};
 use roo_kv::Key;
-use roo_route::{Route, RuleKey};
+use roo_route::{Route, RuleKey, ShellWord};
 
 use super::document::{self, LabelError, RuleBuilder};
-use super::{exposure, origin_tls, scale, shares, stopped, takeover};
-use crate::features::routes::literals;
+use super::{exposure, origin_tls, protections, scale, shares, stopped, takeover};
+use crate::features::routes::{kept, literals};
 use crate::model::readiness::Problem;
 use crate::store::keys;
 
@@ -64,7 +64,7 @@ impl Conflict {
 }
 
 /// A rule that labels declare, in the form in which it is stored.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct DesiredRule<'a> {
     pub(crate) service: &'a str,
     /// The label that asks for it.
@@ -78,6 +78,15 @@ impl DesiredRule<'_> {
         let (service, label) = (self.service.to_owned(), self.label.to_owned());
         Conflict { service, label, origin: self.rule.to_string(), message: message.into(), ..Conflict::default() }
     }
+
+    /// `None` unless the `stored` route under its key is a [kept] one.
+    pub(super) fn conflict_with_kept(&self, stored: &Route) -> Option<Conflict> {
+        let former = kept::former_source(stored)?;
+        let message =
+            format!("the protected route of {former} still has this origin, because other routes inherit from it");
+        let fix = format!("remove it with `roo route rm {} --yes`, which makes them public", ShellWord(&self.rule));
+        Some(self.conflict(message).lost().with_fix(fix))
+    }
 }
 
 /// The rules that the labels of a snapshot declare, with their conflicts and warnings.
@@ -90,6 +99,8 @@ pub(crate) struct DesiredRules<'a> {
     pub(super) unclear: BTreeSet<&'a str>,
     /// Services that yield their rules to any other claim, without a conflict.
     pub(super) stopped: BTreeSet<&'a str>,
+    /// The protected rules that labels ask for, whether or not they are granted.
+    protected: Vec<DesiredRule<'a>>,
     pub(crate) conflicts: Vec<Conflict>,
     /// About rules that are stored, but perhaps not as they were meant.
     pub(crate) warnings: Vec<Conflict>,
@@ -142,9 +153,24 @@ impl<'a> DesiredRules<'a> {
             desired_rules.close_unnamed(source, service, stored_rules);
         }
         stopped::yield_requests(&mut desired_rules.granted, &exited);
+        desired_rules.conflicts.extend(protections::close_tcp_bypasses(&mut desired_rules.granted));
 
         desired_rules.complete_warnings(snapshot);
         desired_rules
+    }
+
+    /// Gives the protection of each rule that is not served to the route that has its key. `stored` has the routes of other
+    /// writers, which win.
+    pub(super) fn protect_holders<'s>(&mut self, stored: impl Fn(&Key) -> Option<&'s Route>) {
+        for lost in std::mem::take(&mut self.protected) {
+            let key = keys::rule(&lost.rule);
+            let holder = stored(&key).or_else(|| self.granted.get(&key).map(|granted| &granted.route));
+            let holder = holder.filter(|holder| holder.source != lost.route.source);
+
+            if let Some(rule) = holder.and_then(|holder| protections::beside(&lost, holder)) {
+                self.granted.entry(keys::rule(&rule.rule)).or_insert(rule);
+            }
+        }
     }
 
     /// Records the granted and the standing rules, and the conflicts of refused claims.
@@ -158,9 +184,7 @@ impl<'a> DesiredRules<'a> {
         for (asked, problem) in
             refused.into_iter().filter(|(_, problem)| !self.stopped.contains(problem.service.as_str()))
         {
-            let winner = document::key(asked).and_then(|key| self.granted.get(&key));
-            let risk = winner.and_then(|winner| exposure::of_conflict(asked, winner)).unwrap_or_default();
-            self.conflicts.push(Conflict::new(&problem.service, asked, &problem.label, problem.message + &risk).lost());
+            self.conflicts.push(Conflict::new(&problem.service, asked, &problem.label, problem.message).lost());
         }
     }
 
@@ -216,6 +240,9 @@ impl<'a> DesiredRules<'a> {
 
             for LabelError { label, message } in faults {
                 self.conflicts.push(Conflict::new(name, asked, &label, format!("{label}: {message}")));
+            }
+            if let Some((rule, route)) = desired.as_ref().filter(|(_, route)| route.is_protected()).cloned() {
+                self.protected.push(DesiredRule { service: name, label: &asked.label, rule, route });
             }
             claims.push(Claim { service: name, route: asked, wish: desired });
         }

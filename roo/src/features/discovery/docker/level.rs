@@ -25,9 +25,9 @@ pub(super) fn lag(store: &Store) -> Option<Lag> {
 
 /// Refuses the rules that need a higher level. Their services keep what they have, except that a protected rule is closed.
 pub(super) fn withhold_unsupported(desired_rules: &mut DesiredRules<'_>, lag: &Lag) {
-    // Below that level, no route from labels inherits.
-    if lag.level < level::LABELS_INHERIT {
-        desired_rules.granted.values_mut().for_each(|desired| desired.route.no_inherit = Defaulted::default());
+    // Below that level, all routes from labels count as translated.
+    if lag.level < level::LABELS_MARKED {
+        desired_rules.granted.values_mut().for_each(|desired| desired.route.translated = Defaulted::default());
     }
 
     let is_new = |desired: &DesiredRule<'_>| desired.route.feature_level() > lag.level;

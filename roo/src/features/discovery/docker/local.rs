@@ -43,7 +43,7 @@ impl Local {
         let snapshot = self.services.as_ref().filter(|_| self.is_manager())?;
         let changes = plan::plan(snapshot, routes, &Stopped::default(), level::lag(store).as_ref()).changes.into_iter();
         let rules = changes.map(|change| match change {
-            Change::Put { key, route, .. } => (key, Some(*route)),
+            Change::Put { key, route, .. } | Change::Keep { key, route, .. } => (key, Some(*route)),
             Change::Delete { key, .. } => (key, None),
         });
         Some(rules.collect())

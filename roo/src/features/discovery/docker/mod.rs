@@ -24,6 +24,7 @@ mod paused;
 mod pem;
 mod plan;
 mod plan_inputs;
+mod protections;
 mod report;
 mod rollout;
 pub(crate) mod scale;

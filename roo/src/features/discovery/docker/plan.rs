@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use super::change::Change;
 use super::desired_rules::{self, Conflict, DesiredRules, StoredRules};
 use super::{SOURCE_PREFIX, containers, level};
-use crate::features::routes::Routes;
 use crate::features::routes::stopped::Stopped;
+use crate::features::routes::{Routes, kept};
 
 /// What to write so that the store says what the labels say.
 #[derive(Debug, Default, PartialEq)]
@@ -38,6 +38,7 @@ pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag
     let understood = current.iter().filter_map(|(key, stored)| Some((key, stored.route()?)));
     let stored_rules: StoredRules<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
     let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
+    desired_rules.protect_holders(|key| current.get(key)?.route().filter(|route| service_of(route).is_none()));
     if let Some(lag) = lag {
         level::withhold_unsupported(&mut desired_rules, lag);
     }
@@ -53,10 +54,16 @@ pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag
     let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
     for (key, desired) in desired_rules.granted {
         let stored = current.get(&key);
-        let is_vacant = stored.is_some_and(|stored| stopped.has_route(&key, stored.revision));
+        let is_vacant = stored.is_some_and(|stored| {
+            stopped.has_route(&key, stored.revision)
+                || stored.route().is_some_and(|it| kept::yields_to(it, &desired.route))
+        });
         match stored.map(|stored| &stored.parsed) {
             Some(Ok((_, present)))
                 if service_of(present).is_none() && desired_rules.stopped.contains(desired.service) => {}
+            Some(Ok((_, present))) if !is_vacant && let Some(conflict) = desired.conflict_with_kept(present) => {
+                conflicts.push(conflict);
+            }
             Some(Ok((_, present))) if is_of_container(present) && !is_vacant => {
                 let conflict = desired.conflict("a standalone container has this origin").lost();
                 conflicts.push(conflict.with_fix("remove the label from one of the two"));

@@ -10,7 +10,7 @@ use roo_kv::{Compare, Error, Key, LeaseId, Op, ReadLevel, Store, Watch};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::change::Change;
+use super::change::{self, Change};
 use super::desired_rules::Conflict;
 use super::destinations::Destinations;
 use super::instances::{self, Door, Records};
@@ -18,8 +18,8 @@ use super::plan::{Plan, plan, service_of, tell};
 use super::plan_inputs::PlanInputs;
 use super::report::Report;
 use super::{SOURCE_PREFIX, SwarmState, document, level, stopped};
-use crate::features::routes::Routes;
 use crate::features::routes::stopped::{Stopped, StoppedList};
+use crate::features::routes::{RouteCache, Routes};
 use crate::store::lock::{Fenced, Lock, Locks};
 use crate::store::vault::Vault;
 use crate::store::{as_seen, keys, put_or_delete};
@@ -45,6 +45,7 @@ pub(super) struct Writer {
     lag: Option<level::Lag>,
     locks: Locks,
     routes: watch::Receiver<Option<Routes>>,
+    served: RouteCache,
     snapshots: watch::Receiver<Arc<Snapshot>>,
     handle: Handle,
     conflicts: watch::Sender<Vec<Conflict>>,
@@ -95,6 +96,7 @@ impl Writer {
             vault,
             lag: None,
             routes: swarm.routes.follow(),
+            served: swarm.routes.clone(),
             snapshots: swarm.services(),
             handle: swarm.handle.clone(),
             conflicts,
@@ -236,12 +238,13 @@ impl Writer {
         // What was seen of services that are no longer seen says nothing.
         let is_watching = self.seen.state == State::Watching;
         self.lag = level::lag(&self.store);
-        let Plan { changes, conflicts } =
+        let Plan { mut changes, conflicts } =
             if is_watching { plan(&self.seen, &current, &self.stopped, self.lag.as_ref()) } else { Plan::default() };
         self.report = Report::of(&self.seen, &conflicts).with_updates(&self.seen, &self.handle).into_value();
         if is_watching || !matches!(self.seen.state, State::Unreachable { .. }) {
             tell(&self.conflicts, conflicts);
         }
+        change::keep_inherited(&mut changes, SOURCE_PREFIX, &self.seen, &self.served.state());
         self.changes = changes;
     }
 

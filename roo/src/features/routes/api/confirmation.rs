@@ -60,7 +60,7 @@ pub(super) async fn policy_refusal(
 
     // A policy with `auth: none` ends the inherited protection of the routes that name it.
     let has_hosts = before.has_hosts(name);
-    let affected = before.rules().filter(|rule| has_hosts || before.table.inheritance(rule).is_some());
+    let affected = before.rules().filter(|rule| has_hosts || !before.table.inheritance(rule).is_empty());
     let effects = host_policies::effects(&before.table, &after, affected).into_iter();
     let opened = effects.filter(|(_, effect)| !matches!(effect, Effect::Closed(_)));
     losses.extend(opened.map(|(rule, effect)| EntryLoss::Route(rule, effect)));
@@ -178,9 +178,8 @@ pub(super) fn route_losses(before: &State, changes: &Changes) -> Vec<EntryLoss> 
 
 /// Whether a rule that was closed in place of an inherited protection is now open to all.
 fn opts_out_while_closed(before: &RouteTable, after: &RouteTable, rule: &RuleKey) -> bool {
-    let effect = before.inheritance(rule).map(|inheritance| &inheritance.effect);
     let is_open = |route: &Route| route.settings().closed.is_none() && !route.refuses_strangers();
-    matches!(effect, Some(InheritanceEffect::Closed | InheritanceEffect::Conflict(_)))
+    before.inheritance(rule).iter().any(|inheritance| inheritance.effect == InheritanceEffect::Closed)
         && after.rule(rule).is_some_and(is_open)
 }
 

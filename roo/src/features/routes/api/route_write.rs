@@ -65,7 +65,6 @@ pub(super) async fn validate(
         api.check_field(format!("route {rule}"), field)?;
     }
     new_users.add(&state, rule, &prepared.route)?;
-    check_inheritance(state.table, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
 }
 
@@ -75,17 +74,6 @@ fn in_utf8(value: &Bytes) -> Result<Bytes, ApiError> {
         .map_err(|error| ApiError::bad_request("bad-route", format!("cannot read the route: {error}")))?;
     let is_kept = text.as_bytes() == value.trim_ascii_end() || Route::parse_new(value).is_ok();
     Ok(if is_kept { value.clone() } else { text.into_owned().into() })
-}
-
-/// Refuses a route that takes requests from differently protected routes, since it would be closed.
-fn check_inheritance(mut table: RouteTable, rule: &RuleKey, route: &Route) -> Result<(), ApiError> {
-    if !table.is_protected(&rule.origin.host) {
-        return Ok(());
-    }
-
-    table.set_rule(rule, route.clone());
-    let Some(conflict) = table.inheritance_conflict(rule) else { return Ok(()) };
-    Err(ApiError::bad_request("bad-route", format!("the route {rule} {conflict}")).hint(conflict.opt_out()))
 }
 
 /// The stored value that a write of `text` replaces, or nothing. It is the newest one if its secrets are to be kept.

@@ -35,7 +35,12 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
     let effective = || served.map(|route| secrets::redacted(value::document(route)));
     let policies = state.policies_of(&rule).into_iter().map(keys::policy);
     let inherited = state.table.inheritance(&rule).into_iter().flat_map(|inheritance| {
-        state.named_by(&inheritance.from).iter().map(keys::policy).chain([keys::rule(&inheritance.from)])
+        state
+            .named_by(&inheritance.from)
+            .iter()
+            .map(keys::policy)
+            .chain([keys::rule(&inheritance.from)])
+            .collect::<Vec<_>>()
     });
     let may_read_sources = policies.chain(inherited).all(|source| rights.may_read(source.as_str()));
     Ok(Json(RouteDetails {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use roo_route::Restrictions;
 
 use super::{parameter, query};
 use crate::codec::Request;
@@ -56,7 +57,7 @@ pub(crate) fn endpoint_rule(rules: &Rules, request: &Request<'_>) -> Option<Arc<
     let query = query(request);
     let (state, client) = (parameter(query, "state"), parameter(query, "client_id"));
     let client_of = |entry: &Entry| entry.route.settings().oidc().map(|oidc| oidc.client_id.clone());
-    let all = || rules.iter().map(|rule| &rule.entry).filter(|entry| client_of(entry).is_some());
+    let all = || rules.with_wildcard().map(|rule| &rule.entry).filter(|entry| client_of(entry).is_some());
     let is_named = |entry: &&Arc<Entry>| match &state {
         Some(state) => state.starts_with(&rule_id(entry)),
         None => client_of(entry) == client,
@@ -64,6 +65,11 @@ pub(crate) fn endpoint_rule(rules: &Rules, request: &Request<'_>) -> Option<Arc<
     all().find(is_named).or_else(|| all().next()).cloned()
 }
 
+/// A rule that inherits its login for some requests only leaves the callback to the rule that has the login.
 pub(super) fn rule_id(entry: &Entry) -> String {
-    digest(&[&entry.origin])
+    let mut inherited = entry.inherited().iter();
+    match inherited.find(|one| one.is_conditional && one.restrictions.contains(Restrictions::AUTH)) {
+        Some(login) => digest(&[&login.source.key.to_string()]),
+        None => digest(&[&entry.origin]),
+    }
 }

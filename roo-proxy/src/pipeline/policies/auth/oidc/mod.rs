@@ -253,7 +253,7 @@ fn settings_of_origin(context: &RequestContext<'_>) -> Vec<Arc<OidcSettings>> {
     let host = if is_catch_all { HostName::any() } else { &target.host };
     let find = |scheme| routes.find_on(context.client.listener(), host, target.port, scheme);
     let rules = find(peer.client_scheme(&context.request.fields)).or_else(|| find(peer.scheme));
-    let others = rules.into_iter().flat_map(|rules| rules.iter()).map(|rule| &*rule.entry);
+    let others = rules.into_iter().flat_map(|rules| rules.with_wildcard()).map(|rule| &*rule.entry);
     let others = others.filter(|entry| entry.id != context.entry.id);
     others.chain([context.entry]).filter_map(|entry| entry.route.settings().oidc().cloned()).collect()
 }

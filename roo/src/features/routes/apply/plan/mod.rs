@@ -149,7 +149,6 @@ impl Planner<'_> {
         let changed_rules = std::mem::take(&mut self.after.changed_rules);
         let changed_keys: Vec<RuleKey> = changed_rules.iter().map(|(rule, _)| rule.clone()).collect();
         self.after.state.table.change_rules(changed_rules);
-        self.check_inheritance(&changed_keys)?;
 
         self.add_losses_of_host_policies(&changed_keys, &closed_on_purpose);
         let warnings = self.warnings(&changed_keys);
@@ -163,20 +162,6 @@ impl Planner<'_> {
             state: self.after.state,
             table_before: self.before.table,
         })
-    }
-
-    /// Refuses the written rules that take requests from differently protected rules. The table must be complete.
-    fn check_inheritance(&self, rules: &[RuleKey]) -> Result<(), Error> {
-        let conflicts = rules.iter().filter_map(|rule| {
-            let conflict = self.after.state.table.inheritance_conflict(rule)?;
-            Some(EntryProblem::new(
-                EntryKind::Route,
-                &rule.to_string(),
-                format!("it {conflict}; {}", conflict.opt_out()),
-            ))
-        });
-        let conflicts: Vec<EntryProblem> = conflicts.take(ERRORS_MAX).collect();
-        if conflicts.is_empty() { Ok(()) } else { Err(Error::Conflict(conflicts)) }
     }
 }
 

@@ -27,7 +27,7 @@ const RULES: [(&str, &str, &str); 3] = [
 /// The fields that a user sets, apart from the destinations.
 fn settable(transport: &str) -> Vec<&'static Field> {
     let all = fields::all().iter().filter(|field| field.applies_to(transport) && field.kind() != Kind::Object);
-    all.filter(|field| !["to", "source", "scoped"].contains(&field.path())).collect()
+    all.filter(|field| !["to", "source", "scoped", "translated"].contains(&field.path())).collect()
 }
 
 /// The fields that have a value in `document`, each with its items or entries as text.

@@ -162,9 +162,11 @@ fn protections(document: &Document, route: &routes::Route) -> Vec<String> {
 }
 
 fn describe_inherited(inherited: &routes::InheritedProtection) -> String {
-    let routes::InheritedProtection { from, fields, redirects } = inherited;
+    let routes::InheritedProtection { from, fields, redirects, conditional } = inherited;
     if *redirects {
-        format!("redirects to HTTPS, because {from} is protected")
+        format!("redirects to HTTPS where {from} is protected")
+    } else if *conditional {
+        format!("{} from {from}, for the requests that both match", fields.join(", "))
     } else {
         format!("{} from {from}, whose requests it takes", fields.join(", "))
     }

@@ -1,0 +1,133 @@
+//! A protection in labels does not end because its container is removed, has crashed, waits to start or has lost its route.
+
+use serde_json::{Value, json};
+
+use super::daemon::{Daemon, PORT, State, address, backends, container, isolated, service, task};
+use super::rules::{ALICE, answers, labelled};
+use super::stopped::{exit, prints};
+use crate::support::cli::ok;
+use crate::support::cluster::Start;
+use crate::support::context::Context;
+use crate::support::wait::until;
+use crate::support::{Result, ensure};
+
+const PASSWORD: (&str, &str) = ("roo.auth.basic", ALICE);
+const API: (&str, &str) = ("roo.path", "/api");
+
+fn remove(state: &mut State, name: &str) {
+    state.containers.retain(|container: &Value| container["Names"][0] != format!("/{name}"));
+    state.services.retain(|service| service["Spec"]["Name"] != name);
+}
+
+#[tokio::test]
+async fn a_removed_container_or_service_leaves_its_protection_to_the_routes_that_inherit() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        backends([1, 2]).await?;
+        let state = State {
+            containers: vec![
+                labelled(container("web", "shop.test", 1), &[PASSWORD]),
+                labelled(container("api", "shop.test", 2), &[API]),
+                labelled(container("alone", "alone.test", 1), &[PASSWORD]),
+            ],
+            services: vec![
+                labelled(service("blog", "blog.test", 1), &[PASSWORD]),
+                labelled(service("feed", "blog.test", 1), &[API]),
+            ],
+            tasks: vec![task("blog", 1), task("feed", 2)],
+            ..State::default()
+        };
+        let daemon = Daemon::start(&context, "docker", state)?;
+        let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+        let protected = [("/api", false, "401"), ("/api", true, "2"), ("/", true, "1")];
+        for host in ["shop.test", "blog.test"] {
+            answers(&node, host, &protected).await?;
+        }
+
+        daemon.change(|state| ["web", "alone", "blog"].into_iter().for_each(|name| remove(state, name)));
+        prints(&node, &["route", "ls"], &["kept:container:web", "kept:docker:blog"]).await?;
+        answers(&node, "alone.test", &[("/", false, "404")]).await?;
+        for host in ["shop.test", "blog.test"] {
+            answers(&node, host, &[("/api", false, "401"), ("/api", true, "2"), ("/", true, "503")]).await?;
+        }
+
+        // An open container does not replace the kept route, but the former one does.
+        daemon.change(|state| state.containers.push(container("other", "shop.test", 1)));
+        prints(&node, &["status"], &["roo route rm shop.test:http --yes"]).await?;
+        daemon.change(|state| {
+            remove(state, "other");
+            state.containers.push(labelled(container("web", "shop.test", 1), &[PASSWORD]));
+        });
+        answers(&node, "shop.test", &protected).await?;
+
+        daemon.change(|state| remove(state, "feed"));
+        answers(&node, "blog.test", &[("/", false, "404")]).await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_password_label_holds_before_the_start_after_a_crash_and_beside_a_manual_route() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        backends([1, 2]).await?;
+        let mut waiting = labelled(container("waiting", "waiting.test", 1), &[PASSWORD]);
+        exit(&mut waiting, 0);
+        waiting["State"] = json!("created");
+        waiting["Status"] = json!("Created");
+        let containers = vec![
+            labelled(container("web", "crash.test", 1), &[PASSWORD]),
+            waiting,
+            labelled(container("api", "waiting.test", 2), &[API]),
+        ];
+        let daemon = Daemon::start(&context, "docker", State { containers, is_worker: true, ..State::default() })?;
+        let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+        answers(&node, "waiting.test", &[("/api", false, "401"), ("/api", true, "2")]).await?;
+
+        answers(&node, "crash.test", &[("/", true, "1")]).await?;
+        daemon.change(|state| {
+            exit(&mut state.containers[0], 1);
+            state.containers.push(container("old", "crash.test", 2));
+        });
+        answers(&node, "crash.test", &[("/", false, "401"), ("/", true, "2")]).await?;
+
+        let url = format!("http://{}:{PORT}", address(1));
+        ok(&node, &["route", "add", "http://manual.test", &url]).await?;
+        daemon.change(|state| state.containers.push(labelled(container("late", "manual.test", 1), &[PASSWORD])));
+        answers(&node, "manual.test", &[("/", false, "401"), ("/", true, "1")]).await?;
+
+        ok(&node, &["route", "add", "http://manual.test", &url, "--no-auth", "--yes"]).await?;
+        answers(&node, "manual.test", &[("/", false, "1")]).await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_tcp_label_for_the_port_of_a_protected_site_is_closed() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        backends([1]).await?;
+        let target = PORT.to_string();
+        let tcp = |name: &str, port: &str, more: &[(&str, &str)]| {
+            let labels = [PASSWORD, ("roo.tcp.port", port), ("roo.tcp.target-port", &target)];
+            labelled(labelled(container(name, &format!("{name}.test"), 1), &labels), more)
+        };
+        let containers = vec![
+            tcp("same", "7001", &[]),
+            tcp("listed", "7002", &[("roo.tcp.clients.allow", "0.0.0.0/0")]),
+            tcp("other", "7003", &[("roo.tcp.target-port", "22")]),
+        ];
+        let daemon = Daemon::start(&context, "docker", State { containers, is_worker: true, ..State::default() })?;
+        let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+
+        until("only the first TCP route is closed", async || {
+            for (port, is_closed) in [(7001, true), (7002, false), (7003, false)] {
+                let route = node.api.get(&format!("/roo/v1/kv/com.roo.host:*:{port}:tcp")).await?.json()?;
+                ensure!(route["source"].is_string() && route["closed"].is_string() == is_closed, "{route}");
+            }
+            Ok(())
+        })
+        .await
+    })
+    .await
+}
