@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use rcgen::{
     CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_RSA_SHA256,
+    RsaKeySize,
 };
 
 /// Which keys certificates have. A certificate that is there keeps its own until it is renewed.
@@ -25,11 +26,13 @@ pub enum KeyKind {
     P384,
     /// RSA with 2,048 bits, for clients older than that.
     Rsa2048,
+    /// RSA with 3,072 bits.
+    Rsa3072,
 }
 
 /// A text that names no kind of key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown key type `{text}`: expected p256, p384 or rsa2048, or two of them as in p256+rsa2048")]
+#[error("unknown key type `{text}`: expected p256, p384, rsa2048 or rsa3072, or two of them as in p256+rsa2048")]
 pub struct UnknownKey {
     text: String,
 }
@@ -44,6 +47,7 @@ impl FromStr for Keys {
             "p256" => Ok(KeyKind::P256),
             "p384" => Ok(KeyKind::P384),
             "rsa2048" => Ok(KeyKind::Rsa2048),
+            "rsa3072" => Ok(KeyKind::Rsa3072),
             _ => Err(unknown()),
         };
         match text.split_once('+') {
@@ -56,11 +60,28 @@ impl FromStr for Keys {
 
 /// A new private key.
 pub(crate) fn generate_pair(kind: KeyKind) -> Result<KeyPair, rcgen::Error> {
-    KeyPair::generate_for(match kind {
-        KeyKind::P256 => &PKCS_ECDSA_P256_SHA256,
-        KeyKind::P384 => &PKCS_ECDSA_P384_SHA384,
-        KeyKind::Rsa2048 => &PKCS_RSA_SHA256,
-    })
+    match kind {
+        KeyKind::P256 => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256),
+        KeyKind::P384 => KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384),
+        KeyKind::Rsa2048 => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048),
+        KeyKind::Rsa3072 => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_3072),
+    }
+}
+
+/// Runs `work`, which generates keys of `kinds`. An RSA key takes up to a second, which would stall the runtime's other tasks.
+pub(crate) async fn generating<T: Send + 'static>(
+    kinds: impl IntoIterator<Item = KeyKind>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if kinds.into_iter().all(|kind| matches!(kind, KeyKind::P256 | KeyKind::P384)) {
+        return work();
+    }
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down, and drops this task next.
+        Err(_) => std::future::pending().await,
+    }
 }
 
 /// A new private key, PKCS#8 PEM.
@@ -92,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_request_names_the_name_and_is_signed() {
-        for kind in [KeyKind::P256, KeyKind::P384, KeyKind::Rsa2048] {
+        for kind in [KeyKind::P256, KeyKind::P384, KeyKind::Rsa2048, KeyKind::Rsa3072] {
             let key_pem = generate(kind).unwrap();
             let request = signing_request("a.example", &key_pem).unwrap();
             let (_, request) = X509CertificationRequest::from_der(&request).unwrap();

@@ -249,7 +249,11 @@ impl<V: Vault> Reconciler<V> {
             return self.runner.order(config, name, former).await;
         }
         let now = self.store.now();
-        let certificate = self.internal_ca(now).await?.issue_with(name, now, self.keys.for_name(name))?;
+        let internal = self.internal_ca(now).await?;
+        let keys = self.keys.for_name(name);
+        let subject = name.to_owned();
+        let issue = move || internal.issue_with(&subject, now, keys);
+        let certificate = crate::cert::keys::generating([keys.first, keys.second.unwrap_or(keys.first)], issue).await?;
         self.store.replace(name, former, certificate).await
     }
 

@@ -18,7 +18,7 @@ fn kind(certificate: &Certificate) -> String {
 
 #[tokio::test]
 async fn keys_are_of_the_kind_that_was_chosen() {
-    for (text, expected) in [("p384", "P-384"), ("rsa2048", "RSA-2048")] {
+    for (text, expected) in [("p384", "P-384"), ("rsa2048", "RSA-2048"), ("rsa3072", "RSA-3072")] {
         let (cluster, site) = (Cluster::new(), Site::new());
         let answers = Answers::start(&cluster).await;
         let _pebble = site.start(answers.port, 0).await;

@@ -9,6 +9,7 @@ mod desec;
 mod failure;
 mod gcloud;
 mod hetzner;
+mod infomaniak;
 mod ipv64;
 mod library;
 mod namecheap;
@@ -16,6 +17,7 @@ mod one_value;
 mod ovh;
 mod powerdns;
 mod route53;
+mod scaleway;
 mod sigv4;
 mod table;
 #[cfg(test)]
@@ -216,7 +218,15 @@ impl DnsProvider {
         let update =
             async |updater: &DnsUpdater, zone: &str| library::apply(updater, zone, record, ttl, change).boxed().await;
 
+        let is_apex_address = record.address().is_some() && record.name == zone;
+
         match client {
+            Client::Library(updater @ DnsUpdater::Infomaniak(_)) if is_apex_address => {
+                infomaniak::Apex::new(&values.at(0), &zone).apply(updater, record, ttl, change).await
+            }
+            Client::Library(DnsUpdater::Scaleway(_)) if is_apex_address => {
+                scaleway::Apex::new(&values.at(0), &zone).apply(record, ttl, change).await
+            }
             Client::Library(DnsUpdater::Cloudflare(_)) if record.address().is_some() => {
                 Cloudflare::new(&values.at(0)).apply(&unicode(&zone), record, ttl, change).await
             }
@@ -297,6 +307,12 @@ impl DnsProvider {
             async |updater: &DnsUpdater, zone: &str| library::addresses(updater, zone, name, record_type).boxed().await;
 
         match &self.0.client {
+            Client::Library(DnsUpdater::Infomaniak(_)) if name == zone => {
+                infomaniak::Apex::new(&self.0.values.at(0), &zone).addresses(kind).await
+            }
+            Client::Library(DnsUpdater::Scaleway(_)) if name == zone => {
+                scaleway::Apex::new(&self.0.values.at(0), &zone).addresses(kind).await
+            }
             Client::Library(DnsUpdater::Cloudflare(_)) => {
                 Cloudflare::new(&self.0.values.at(0)).addresses(&unicode(&zone), name, kind).await
             }

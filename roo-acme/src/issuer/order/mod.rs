@@ -254,7 +254,7 @@ impl<V: Vault> OrderRunner<V> {
         let mut stored = StoredOrder {
             directory: config.directory.clone(),
             url: None,
-            key_pem: keys::generate(kind)?,
+            key_pem: keys::generating([kind], move || keys::generate(kind)).await?,
             created_at: self.store.now(),
             intended_under: self.store.claim.fence,
             challenge: kinds.first().copied(),

@@ -29,10 +29,13 @@ async fn counting_checks() -> Result<(Upstream, Arc<AtomicUsize>)> {
 
 /// Starts a node, and waits until it has withdrawn 127.0.0.2. Returns the number of health checks too.
 async fn withdraw(start: Start, credentials: &str) -> Result<(Node, Upstream, Arc<AtomicUsize>)> {
+    withdraw_at("edge.shop.example", start, credentials).await
+}
+
+async fn withdraw_at(name: &str, start: Start, credentials: &str) -> Result<(Node, Upstream, Arc<AtomicUsize>)> {
     let (healthy, checks) = counting_checks().await?;
     let start = credentials.split(' ').fold(start, |start, name| start.environment(name, CREDENTIAL));
-    let node =
-        start.args(["--failover-dns", &format!("edge.shop.example={},127.0.0.2:9", healthy.address)]).spawn().await?;
+    let node = start.args(["--failover-dns", &format!("{name}={},127.0.0.2:9", healthy.address)]).spawn().await?;
     until("the address is withdrawn", async || {
         let found = node.api.status().await?["dns_failover"].take();
         ensure!(found[0]["address"] == "127.0.0.2" && found[0]["withdrawn"] == true, "{found}");
@@ -74,6 +77,21 @@ async fn six_providers_keep_other_addresses_and_are_written_only_on_a_change() -
         Ok(())
     };
     try_join_all(cases.map(check)).await.map(drop)
+}
+
+#[tokio::test]
+async fn an_apex_fails_over_at_providers_that_spell_it_differently() -> Result<()> {
+    let mock = Mock::start("addresses", &[("shop.example", "")]).await?;
+    for (provider, credentials, expected) in [
+        ("infomaniak", "INFOMANIAK_ACCESS_TOKEN", "127.0.0.1/300 127.0.0.9/3600"),
+        ("scaleway", "SCW_SECRET_KEY", "127.0.0.1/60 127.0.0.9/3600"),
+    ] {
+        let _running = withdraw_at("shop.example", mock.node(provider), credentials).await?;
+        let output = mock.apis.output();
+        let last = output.lines().rev().find_map(|line| line.strip_prefix(&format!("{provider} has ")));
+        ensure!(last == Some(expected), "{output}");
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -1,4 +1,7 @@
-"""The address records of `edge` at six providers. Each write prints the provider's records as they are afterwards."""
+"""The address records of `edge` at six providers, and of the apex at two.
+
+Each write prints the provider's records as they are afterwards.
+"""
 
 import itertools
 
@@ -114,3 +117,30 @@ def pdns(records, _listed, method, path, body):
         UNPUBLISHED.discard("pdns")
     contents = [{"content": record["value"]} for record in records.values()]
     return {"rrsets": [{"name": "edge.shop.example.", "type": "A", "ttl": 3600, "records": contents}]}
+
+
+@api("api.infomaniak.com")
+def infomaniak(records, _listed, method, path, body):
+    """The records of the apex, which the API lists as a dot."""
+    if method == "POST":
+        assert body["source"] in ("", ".")
+        records[next(IDS)] = {**body, "value": body["target"]}
+    if method == "DELETE":
+        del records[int(path[-1])]
+    rows = [{"id": n, "source": ".", "type": r["type"], "target": r["value"]} for n, r in records.items()]
+    return {"result": "success", "data": [{"id": 99, "source": "www", "type": "A", "target": "127.0.0.2"}, *rows]}
+
+
+@api("api.scaleway.com")
+def scaleway(records, listed, _method, _path, body):
+    """The records of the apex, which has the empty name."""
+    for change in (body or {}).get("changes", []):
+        for added in change.get("add", {}).get("records", []):
+            assert added["name"] == ""
+            records[next(IDS)] = {**added, "value": added["data"]}
+        fields = change.get("delete", {}).get("id_fields")
+        for number, record in list(records.items()):
+            if fields == {"name": "", "type": record["type"], "data": record["value"]}:
+                del records[number]
+    rows = [{"name": "", "type": r["type"], "data": r["value"]} for r in listed.values()]
+    return {"records": [{"name": "www", "type": "A", "data": "127.0.0.1"}, *rows]}
