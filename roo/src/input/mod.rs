@@ -61,6 +61,27 @@ pub(crate) fn printable(text: &str) -> String {
     escaped
 }
 
+/// Names the character at a syntax error's byte `offset`, if a reader would not see it or take it for another one.
+pub(crate) fn confusable_at(text: &str, offset: usize) -> Option<String> {
+    let character = text[text.floor_char_boundary(offset)..].chars().next()?;
+    let (name, fix) = match character {
+        ' '..='~' | '\t' | '\n' | '\r' => return None,
+        _ if character.is_alphanumeric() => return None,
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a non-breaking space", "replace it with an ordinary space"),
+        '\u{2018}'..='\u{201f}' | '«' | '»' => ("a typographic quote", "use straight quotes"),
+        '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "replace it with `-`"),
+        _ if character.is_whitespace() => ("a special space", "replace it with an ordinary space"),
+        '\0'..='\u{9f}'
+        | '\u{ad}'
+        | '\u{200b}'..='\u{200f}'
+        | '\u{202a}'..='\u{202e}'
+        | '\u{2060}'..='\u{206f}'
+        | '\u{feff}' => ("an invisible character", "remove it"),
+        _ => ("a character that is not ASCII", "remove it, or type its ASCII form"),
+    };
+    Some(format!("found {name} (U+{:04X}); {fix}", u32::from(character)))
+}
+
 /// The candidate most similar to `name`, for "did you mean".
 pub(crate) fn nearest<S: AsRef<str>>(name: &str, candidates: impl IntoIterator<Item = S>) -> Option<S> {
     let folded: String = name.chars().take(QUOTED_CHARS_MAX).flat_map(char::to_lowercase).collect();

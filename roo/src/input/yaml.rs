@@ -263,10 +263,14 @@ fn too_deep() -> String {
 fn explain(error: &ScanError, text: &str) -> String {
     use ErrorKind as K;
     let nearby = || text.lines().take(error.marker().line()).skip(error.marker().line().saturating_sub(2));
+    let line = text.lines().nth(error.marker().line().saturating_sub(1));
+    let confusable = line.and_then(|line| super::confusable_at(line, line.char_indices().nth(error.marker().col())?.0));
     let problem = match error.kind() {
+        // YAML reads this space as text, so the error follows later.
         _ if nearby().any(|line| line.contains('\u{a0}')) => {
             "this line or the one before has a non-breaking space; replace it with an ordinary space"
         }
+        _ if let Some(character) = &confusable => character,
         _ if nearby().any(|line| line.starts_with("```")) => "remove the Markdown code fence (```)",
         _ if nearby().any(|line| line.trim_start().starts_with("*.") || line.trim_start().starts_with("*:")) => {
             "`*` starts an alias; put a key that begins with `*` in quotes, as in \"*.shop.example\""
@@ -339,6 +343,7 @@ mod tests {
             ("a: b: c", "unexpected `:`"),
             ("a:\n    b: 1\n  c: 2", "indentation"),
             ("a:\u{a0}1\nb: 2", "non-breaking space"),
+            ("a: \"b\"\u{200b}", "an invisible character (U+200B)"),
             ("```yaml\na: 1\n```", "Markdown code fence"),
             ("a: @b", "put the value in quotes"),
             ("a: &a [*a]", "the value that contains it"),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
-use super::{quote, text};
+use super::{confusable_at, quote, text};
 pub(crate) use duration::JsonDuration;
 pub(crate) use message::reword;
 use token::{Kind, Token, Tokens};
@@ -82,17 +82,23 @@ fn parse_text<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T, J
 
     let mut deserializer = serde_json::Deserializer::from_str(text);
     let parsed = serde_path_to_error::deserialize(&mut deserializer)
-        .map_err(|error| explain(error.inner(), Some(error.path())))?;
-    deserializer.end().map_err(|error| explain(&error, None))?;
+        .map_err(|error| explain(text, error.inner(), Some(error.path())))?;
+    deserializer.end().map_err(|error| explain(text, &error, None))?;
     Ok(parsed)
 }
 
 /// For example: `` `steps[0]`: missing field `kind` (line 3, column 5) ``.
-fn explain(error: &serde_json::Error, path: Option<&serde_path_to_error::Path>) -> JsonError {
+fn explain(text: &str, error: &serde_json::Error, path: Option<&serde_path_to_error::Path>) -> JsonError {
     // The message may be shortened, so the position is taken out of it and appended.
     let full = error.to_string();
     let message = reword(full.rsplit_once(" at line ").map_or(&full, |(message, _)| message));
     let place = format!("line {}, column {}", error.line(), error.column());
+
+    // The column counts bytes.
+    let line = text.split('\n').nth(error.line().saturating_sub(1)).filter(|_| error.is_syntax());
+    if let Some(character) = line.and_then(|line| confusable_at(line, error.column().checked_sub(1)?)) {
+        return JsonError(format!("invalid JSON: {character} ({place})"));
+    }
 
     JsonError(match path.filter(|path| path.iter().next().is_some()) {
         _ if !error.is_data() => format!("invalid JSON: {message} ({place})"),
@@ -230,6 +236,15 @@ mod tests {
             ("{\n // note\n}", "invalid JSON: key must be a string (line 2, column 2)"),
             (r#"{"count": 1,}"#, "invalid JSON: trailing comma"),
             (r#"{"name": "a"#, "invalid JSON: EOF while parsing a string"),
+            (
+                "{\n\u{a0} \"count\": 1}",
+                "found a non-breaking space (U+00A0); replace it with an ordinary space (line 2, ",
+            ),
+            ("{\"name\": \"é\", “count”: 1}", "found a typographic quote (U+201C)"),
+            ("{\"count\":\u{200b}1}", "found an invisible character (U+200B)"),
+            ("{\"count\": –1}", "found a typographic dash (U+2013)"),
+            ("{\"count\": 1，}", "(U+FF0C)"),
+            ("{é: 1}", "key must be a string"),
         ] {
             let error = parse::<Sample>(text.as_bytes()).expect_err(text).to_string();
             assert!(error.contains(expected), "{text}: {error}");

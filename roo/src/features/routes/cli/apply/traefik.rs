@@ -148,9 +148,10 @@ fn parse(source: &Source) -> Result<Vec<Value>, String> {
     }
     // The library's own message quotes the line, which may hold a password hash.
     toml::from_str(text).map(|document| vec![document]).map_err(|error: toml::de::Error| {
-        let line =
-            text.bytes().take(error.span().map_or(0, |span| span.start)).filter(|byte| *byte == b'\n').count() + 1;
-        format!("{name}: line {line}: invalid TOML: {}", error.message())
+        let offset = error.span().map_or(0, |span| span.start);
+        let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
+        let problem = crate::input::confusable_at(text, offset).unwrap_or_else(|| error.message().to_owned());
+        format!("{name}: line {line}: invalid TOML: {problem}")
     })
 }
 
