@@ -140,6 +140,26 @@ async fn go_tool_pprof(context: &Context, arguments: &[&str]) -> Result<String> 
 }
 
 #[tokio::test]
+async fn go_tool_pprof_sends_the_token_as_a_password() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.default_lock().args(["--debug"]).spawn().await?;
+    node.ready().await?;
+    let token = node.api.token.as_deref().unwrap_or_default();
+    go_tool_pprof(&context, &["-top", &format!("http://roo:{token}@{}/debug/pprof/allocs", node.api.address)]).await?;
+
+    for (path, password, status) in
+        [("/debug/pprof/heap", token, "200"), ("/debug/pprof/heap", "wrong", "401"), ("/roo/v1/tokens", token, "401")]
+    {
+        let mut curl = tokio::process::Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "-o", "/dev/null", "-D", "-", "-u", &format!("roo:{password}")]);
+        let head = String::from_utf8(curl.arg(format!("http://{}{path}", node.api.address)).output().await?.stdout)?;
+        // A browser would ask for a password after a `Basic` challenge.
+        ensure!(head.starts_with(&format!("HTTP/1.1 {status}")) && !head.contains("Basic"), "{path}: {head}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn profiles_need_the_right_to_write() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").secret()?.args(["--debug"]).spawn().await?;

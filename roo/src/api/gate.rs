@@ -25,6 +25,8 @@ pub(crate) enum Exempt {
     FromLogin,
     /// `--dashboard-host` serves it although it is not below `/roo/v1/`.
     FromPrefix,
+    /// On the API port, the token may also be the password of basic authentication.
+    FromBearer,
 }
 
 pub(crate) type Exemptions = &'static [(Exempt, &'static [&'static str])];

@@ -1,5 +1,6 @@
 //! The API's port: many connections, each with limits, so that no client can hold more than its place.
 
+mod basic_password;
 pub(crate) mod body_budget;
 pub(crate) mod read_timeout;
 pub(crate) mod service;

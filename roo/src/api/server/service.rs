@@ -17,7 +17,7 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use tokio_util::sync::CancellationToken;
 
-use super::{Client, HEAD_BYTES_MAX};
+use super::{Client, HEAD_BYTES_MAX, basic_password};
 use crate::api::auth::session::request::{check_path, identify};
 use crate::api::auth::{Caller, browser};
 use crate::api::entry::REVISION;
@@ -69,6 +69,8 @@ impl Responder {
         }
         let is_head = *request.method() == Method::HEAD;
         let is_for_browser = self.is_for_dashboard_host || browser::is_browser(request.headers());
+        let has_password = !self.is_for_dashboard_host
+            && self.api.as_ref().is_some_and(|endpoints| basic_password::to_bearer(&endpoints.api, &mut request));
         let mut response = match &self.api {
             Some(api) => self.answer_for(api, client, &close, request).await?,
             None => {
@@ -77,6 +79,9 @@ impl Responder {
             }
         };
         error::finish(&mut response, is_head);
+        if has_password {
+            basic_password::adapt_refusal(&mut response);
+        }
         headers::protect(response.headers_mut(), is_for_browser);
         Ok(response)
     }

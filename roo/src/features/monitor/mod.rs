@@ -217,6 +217,7 @@ pub(super) const FEATURE: Feature = Feature {
         ),
         (Exempt::FromLeader, &["/roo/v1/access-log"]),
         (Exempt::FromPrefix, &["/metrics", "/debug/pprof"]),
+        (Exempt::FromBearer, &["/debug/pprof"]),
     ],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
