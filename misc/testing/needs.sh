@@ -13,7 +13,8 @@ debian_packages() {
     test) debian_packages core && printf '%s\n' 'curl curl' 'caddy caddy' 'golang-go go' 'tinyproxy-bin tinyproxy' \
       'keepalived keepalived' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'nginx-light nginx' 'varnish varnishd' 'goaccess goaccess' 'jq jq' \
-      'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' 'strace strace' ;;
+      'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' 'strace strace' \
+      'tini tini' ;;
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'varnish varnishd' 'strace strace' 'wrk wrk' 'hey hey' 'nghttp2-client h2load' \
       'keepalived keepalived' 'curl curl' 'knot knotd' 'knot-dnsutils kdig' 'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' \
       'chromium chromium' 'firefox-esr firefox-esr' 'libnss3-tools certutil' 'openssl openssl' \

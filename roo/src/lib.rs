@@ -34,6 +34,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Runs the command that the process's arguments name.
 pub fn main() -> ExitCode {
+    if let Some(outcome) = process::run_role() {
+        return app::cli::exit_code(outcome);
+    }
+
     features::discovery::docker::install_pem_reader();
     app::cli::main()
 }

@@ -163,7 +163,7 @@ async fn a_node_applies_latency_limits_and_dispatches_through_an_upgrade() -> Re
 
     let upgrade = async {
         ok(&node, &["upgrade"]).await?;
-        ensure!(node.process.wait().await?.success());
+        node.process.has_drained().await?;
         node.ready().await
     };
     tokio::select! {

@@ -119,7 +119,7 @@ async fn redis_and_dns_are_served_across_an_upgrade() -> Result<()> {
     }
     redis(&mut plain, "GET color", "$4\r\nblue\r\n").await?;
     drop(plain);
-    ensure!(node.process.wait().await?.success(), "{}", node.process.output());
+    node.process.has_drained().await?;
     node.ready().await?;
     ensure!(node.api.status().await?["process"] != previous);
     ensure!(!node.process.output().contains("cannot listen"), "{}", node.process.output());

@@ -1,5 +1,6 @@
 //! One process taking over from another: nobody is refused, nothing is lost.
 
+mod supervisor;
 mod systemd;
 
 use std::net::SocketAddr;
@@ -22,8 +23,8 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::api::{Api, request, send};
-use crate::support::cli::with_timeout;
-use crate::support::cluster::{Node, Start, free_addresses};
+use crate::support::cli::{ok, roo, text, with_timeout};
+use crate::support::cluster::{Cluster, Node, Start, formed, free_addresses};
 use crate::support::context::{Context, roo_bin};
 use crate::support::https::Https;
 use crate::support::ports::free_address;
@@ -54,15 +55,18 @@ impl Upgradable {
     }
 
     async fn start_with(context: &Context, supervisor: Option<&Path>, arguments: &[&str]) -> Result<Self> {
-        let program = context.path("program");
-        std::os::unix::fs::symlink(roo_bin(), &program)?;
-        let script = format!("exec -a {} \"$@\"", program.display());
-        let under = ["setsid", "bash", "-c", &script, "bash"].map(str::to_owned);
-        let mut start = Start::new(context, "node").args(arguments.iter().copied()).secret()?.under(under);
+        let mut start = Start::new(context, "node").args(arguments.iter().copied()).secret()?;
         if let Some(supervisor) = supervisor {
             start = start.environment("NOTIFY_SOCKET", supervisor);
         }
-        let node = start.spawn().await?;
+        Self::spawn(context, start).await
+    }
+
+    async fn spawn(context: &Context, start: Start) -> Result<Self> {
+        let program = context.path("program");
+        std::os::unix::fs::symlink(roo_bin(), &program)?;
+        let script = format!("exec -a {} \"$@\"", program.display());
+        let node = start.under(["setsid", "bash", "-c", &script, "bash"].map(str::to_owned)).spawn().await?;
         let group = Group(node.process.id().context("it runs")?);
         node.ready().await?;
         Ok(Self { node, program, group })
@@ -90,10 +94,10 @@ impl Upgradable {
         self.node.api.status().await?["process"].as_u64().context("a process")
     }
 
-    /// Waits until the process that the test has started has ended well, and another one is ready.
+    /// Waits until the process that the test has started has drained and only supervises, and another one is ready.
     async fn replaced(&mut self) -> Result<()> {
-        let status = self.node.process.wait().await?;
-        ensure!(status.success(), "it ended with {status}:\n{}", self.node.process.output());
+        self.node.process.has_drained().await?;
+        ensure!(self.node.process.is_running(), "{}", self.node.process.output());
         self.node.ready().await?;
         ensure!(self.process().await? != u64::from(self.group.0));
         Ok(())
@@ -300,7 +304,7 @@ async fn sigusr2_asks_for_an_upgrade() -> Result<()> {
     let first = running.group.0;
     running.node.process.signal("USR2").await?;
     running.replaced().await?;
-    // The supervisor hears of each that listens, and of the one that goes on.
+    // The supervisor hears of each that listens, and that the first process stays its main process.
     let mut heard = Vec::new();
     while !heard.iter().any(|line: &String| line.starts_with("MAINPID=")) {
         let mut bytes = [0; 256];
@@ -308,7 +312,7 @@ async fn sigusr2_asks_for_an_upgrade() -> Result<()> {
         heard.push(String::from_utf8_lossy(&bytes[..length]).trim().to_owned());
     }
     let next = running.process().await?;
-    ensure!(heard.contains(&format!("MAINPID={next}")) && heard.contains(&"READY=1".to_owned()), "{heard:?}");
+    ensure!(heard.contains(&format!("MAINPID={first}")) && heard.contains(&"READY=1".to_owned()), "{heard:?}");
     ensure!(next != u64::from(first));
     Ok(())
 }
@@ -351,7 +355,11 @@ async fn a_program_that_fails_with_the_store_is_replaced_by_the_one_before() -> 
         roo_bin().display()
     ))?;
     let (code, said) = running.roo("upgrade").await?;
-    ensure!(code == Some(0), "{said}\n{}", running.node.process.output());
+    ensure!(
+        code == Some(1) && said.contains("serves with the former settings"),
+        "{said}\n{}",
+        running.node.process.output()
+    );
     running.replaced().await?;
     ensure!(running.node.process.output().contains("the upgrade failed"), "{}", running.node.process.output());
     load.goes_on().await?;
@@ -454,7 +462,25 @@ async fn a_stop_behind_an_upgrade_drains_as_any_other() -> Result<()> {
         socket.next().await.context("it was cut")??;
         running.node.process.signal("TERM").await?;
     }
-    running.replaced().await
+    running.node.process.wait().await?;
+    ensure!(running.node.process.output().contains("stopped immediately by a second signal"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_upgrade_without_a_quorum_succeeds_and_says_so() -> Result<()> {
+    let context = Context::new();
+    let starts = Cluster::plan(&context, 2, &[])?;
+    let mut nodes = [starts[0].spawn().await?, starts[1].spawn().await?];
+    formed(&nodes).await?;
+    ok(&nodes[0], &["kv", "put", "a", "1"]).await?;
+    nodes[1].process.kill().await?;
+
+    let upgraded = roo(Some(&nodes[0]), &["upgrade"]).await?;
+    let said = text(&upgraded);
+    ensure!(upgraded.status.success() && said.contains("serves as version"), "{said}");
+    ensure!(said.contains("the node is not ready") && said.contains("leader"), "{said}");
+    Ok(())
 }
 
 #[tokio::test]

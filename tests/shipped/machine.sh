@@ -67,7 +67,7 @@ systemctl is-system-running --wait --quiet || true
 dpkg-query --show systemd docker.io pebble
 ip link add lan up type bridge
 ip address add "$address/24" dev lan
-printf '%s\n' '127.0.0.1 localhost' "$address shop.example files.example blog.example" >/etc/hosts
+printf '%s\n' '127.0.0.1 localhost' "$address shop.example files.example blog.example events.example" >/etc/hosts
 # No server listens there, so other names fail at once.
 echo "nameserver $address" >/etc/resolv.conf
 mkdir -p /srv/site

@@ -13,16 +13,17 @@ install_package() {
 configure() { printf '%s\n' "$@" >>/etc/default/roo; }
 extend_unit() { printf '%s\n' '[Service]' "$2" | systemctl edit --stdin --drop-in "$1" roo; }
 main_process() { systemctl show --property MainPID --value roo; }
+serving_process() { roo status --json | sed -n 's/^  "process": \([0-9]*\),$/\1/p'; }
 runs_the_installed_binary() { [ "/proc/$(main_process)/exe" -ef /usr/bin/roo ]; }
 
 # refuses_to_reload SETTING REASON
 refuses_to_reload() {
   local process
-  process=$(main_process)
+  process=$(serving_process)
   configure "$1"
   prints 'failed' systemctl reload roo
   eventually prints "$2" log_of_package
-  [ "$(main_process)" = "$process" ]
+  [ "$(serving_process)" = "$process" ]
   sed -i '$d' /etc/default/roo
 }
 
@@ -40,23 +41,70 @@ drains_at_a_restart_after() {
   serves_the_proxied_site
 }
 
+# restarts_at_a_crash_after COMMAND...: an event stream keeps each process draining that COMMAND replaces.
+restarts_at_a_crash_after() {
+  local restarts
+  restarts=$(systemctl show --property NRestarts --value roo)
+  "$@"
+  kill -KILL "$(serving_process)"
+  # Well before the streams end, but with time for a busy machine.
+  get --retry 45 --retry-delay 1 --retry-all-errors --output /dev/null https://shop.example/ 2>/dev/null
+  [ "$(systemctl show --property NRestarts --value roo)" = $((restarts + 1)) ]
+}
+
+# with_a_stream COMMAND...
+with_a_stream() {
+  rm -f events
+  get --max-time 600 --no-buffer --output events http://events.example/events.php 2>/dev/null &
+  eventually test -s events
+  "$@"
+}
+
+reload_twice() {
+  with_a_stream systemctl reload roo
+  with_a_stream systemctl reload roo
+}
+
+# rolls_back_and_forth: in place, which needs the feature level of the old release.
+rolls_back_and_forth() {
+  local process
+  install_package old
+  eventually runs_the_installed_binary
+  process=$(serving_process)
+  [ "$(main_process)" = "$process" ]
+  systemctl reload roo
+  restarts_at_a_crash_after with_a_stream install_package new
+}
+
 test_package() {
   local visitor serial backup
   systemd-run --quiet --unit test-app php -S 127.0.0.1:3000 -t /srv/site
+  # shellcheck disable=SC2016
+  echo '<?php @ob_end_flush(); for ($i = 0; $i < 600; $i++) { echo ":", PHP_EOL; flush(); sleep(1); }' >/srv/site/events.php
+  systemd-run --quiet --unit test-events --setenv PHP_CLI_SERVER_WORKERS=8 php -S 127.0.0.1:3001 -t /srv/site
   install_package old
-  configure "ROO_ACME_DIRECTORY=${directory:?}"
+  configure "ROO_ACME_DIRECTORY=${directory:?}" ROO_WORKERS=1
+  configure "ROO_FEATURE_LEVEL=$(roo version | grep -oP 'feature level \K[0-9]+')"
   systemctl enable --now roo
   eventually roo route add shop.example localhost:3000
+  roo route add http://events.example localhost:3001
   serves_the_proxied_site
   serial=$(certificate)
 
-  echo "an upgrade fails no request"
+  echo "an upgrade fails no request, and applies a changed value"
+  sed -i 's/^ROO_WORKERS=1/ROO_WORKERS=2/' /etc/default/roo
   (while [ ! -e upgraded ]; do get --max-time 60 --output /dev/null https://shop.example/; sleep 0.2; done) &
   visitor=$!
   install_package new
   eventually runs_the_installed_binary
   touch upgraded
   wait "$visitor"
+  grep -qz '^ROO_WORKERS=2$' "/proc/$(serving_process)/environ"
+
+  echo "a crash is noticed while older processes drain"
+  restarts_at_a_crash_after reload_twice
+  rolls_back_and_forth
+  sed -i '/^ROO_FEATURE_LEVEL/d' /etc/default/roo
 
   echo "a reload applies a setting, or says why not"
   configure ROO_ACCESS_LOG=/var/log/roo/access.log ROO_ACCESS_LOG_MASK=24,48
@@ -79,6 +127,15 @@ test_package() {
   echo "another user cannot read the secret, and is told the fix"
   prints 'with sudo' runuser -u nobody -- roo token
   prints 'with sudo' runuser -u nobody -- roo secret show
+
+  echo "the CLI finds a node with another address, and a secret that only systemd reads"
+  roo secret show >/root/credential
+  extend_unit credential $'LoadCredential=secret:/root/credential\nEnvironment=ROO_SECRET_FILE=%d/secret'
+  configure "ROO_API=${address:?}:7299"
+  systemctl restart roo
+  eventually roo token ls
+  rm /etc/systemd/system/roo.service.d/credential.conf
+  sed -i '$d' /etc/default/roo
 
   echo "files and PHP"
   configure ROO_FILE_ROOTS=/srv ROO_UNIX_UPSTREAMS=/run/php

@@ -8,28 +8,32 @@ mod node;
 mod orchestrator;
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::config::{Config, Mode, Process, listen_address, machine};
+use crate::config::{Config, Mode, Process, Recorded, Surroundings, listen_address, machine};
 use crate::error::Failure;
-use crate::process::upgrade::{Named, Taker, reexec};
+use crate::process::upgrade::{Handed, Named, Taker, reexec};
 use crate::process::{daemon, output, signals, socket_activation};
 use node::{Before, Next, Node, Reloads};
 
 /// `roo run`: runs a node until a signal, or until it can't go on.
 pub(crate) fn run(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let config = resolve(Mode::Run, flags)?;
-    let taker = Taker::begin()?;
+    let (taker, mut inherited) = match Taker::begin()? {
+        Some((taker, handed)) => (Some(taker), Some(handed)),
+        None => (None, reexec::take()?),
+    };
+    let files = former_files(inherited.as_mut());
+    let config = resolve(Mode::Run, flags, &files)?;
+    let files = files.to_bytes();
+
     daemon::run(runtime()?, "info", config.stop_delay.saturating_add(config.drain_timeout), async |stop| {
-        let reloads = Some(Reloads::listen(flags, &config));
-        let before = match taker.map(Taker::split).transpose()? {
-            Some((handed, waiting)) => Before { handed, waiting: Some(waiting), reloads },
-            None => {
-                // A node that restarts by itself must not stop for an edit of the file.
-                let first_start = || check_route_file(&config).and_then(|()| socket_activation::handed());
-                Before { handed: reexec::take()?.map_or_else(first_start, Ok)?, waiting: None, reloads }
-            }
-        };
+        // A node that restarts by itself must not stop for an edit of the file.
+        let first_start = || check_route_file(&config).and_then(|()| socket_activation::handed());
+        let mut handed = inherited.map_or_else(first_start, Ok)?;
+        let reloads = Some(Reloads::listen(flags, &config, files, handed.reload.take()));
+        let before = Before { handed, waiting: taker.map(Taker::into_waiting).transpose()?, reloads };
+
         let api_scheme = if config.api_tls { "https" } else { "http" };
         let node = Node::start(config, Mode::Run, before).await?;
         node.announce();
@@ -40,6 +44,15 @@ pub(crate) fn run(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
         Next::Restart(sockets) if !daemon::is_stopping() => Err(restart(&sockets)),
         _ => Ok(()),
     })
+}
+
+/// The files of the settings that this process must keep, if it continues a process whose handover has failed, or itself.
+fn former_files(inherited: Option<&mut Handed>) -> Recorded {
+    let mut bytes = Vec::new();
+    match inherited.and_then(|handed| handed.settings.take()).map(|mut file| file.read_to_end(&mut bytes)) {
+        Some(Ok(_)) => Recorded::from_bytes(&bytes),
+        Some(Err(_)) | None => Recorded::default(),
+    }
 }
 
 /// The address at which a browser on the node's machine finds the dashboard.
@@ -78,7 +91,7 @@ fn restart(sockets: &[Named]) -> Failure {
 
 /// `roo dev`: one node on loopback with a demo service behind it.
 pub(crate) fn dev(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let config = resolve(Mode::Dev, flags)?;
+    let config = resolve(Mode::Dev, flags, &Process)?;
     check_route_file(&config)?;
     let drain = config.stop_delay.saturating_add(config.drain_timeout);
     daemon::run(runtime()?, "warn", drain, async |stop| dev::run(config, stop).await)
@@ -99,8 +112,8 @@ pub(crate) fn demo(listen: &str) -> Result<(), Failure> {
     })
 }
 
-fn resolve(mode: Mode, flags: &BTreeMap<String, String>) -> Result<Config, Failure> {
-    Config::resolve(mode, flags, &Process).map_err(|mistakes| Failure::Usage(mistakes.to_string()))
+fn resolve(mode: Mode, flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> Result<Config, Failure> {
+    Config::resolve(mode, flags, surroundings).map_err(|mistakes| Failure::Usage(mistakes.to_string()))
 }
 
 fn check_route_file(config: &Config) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ mod closed_ports;
 mod disk;
 mod first_start;
 mod level;
+mod local_cli;
 mod member_listeners;
 mod proxy;
 mod rate_usage;
@@ -30,6 +31,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::closed_ports::ClosedPorts;
+use self::local_cli::LocalCli;
 pub(super) use self::reload::Reloads;
 use self::upgrade::Requester;
 use crate::config::Mode;
@@ -85,6 +87,7 @@ pub(super) struct Node {
     tasks: Tasks,
     /// The sockets of API, Raft and DNS once more.
     copies: Vec<Named>,
+    local_cli: Option<LocalCli>,
     upgrades: mpsc::Receiver<Request>,
     /// `None` in `roo dev`.
     reloads: Option<Reloads>,
@@ -145,7 +148,7 @@ impl Node {
                 reason = essential::failed(), if has_store => break Err(reason),
                 () = by_signal.asked() => Requester::Signal,
                 Some(request) = self.upgrades.recv() => Requester::Api(request),
-                Some(Some(reload)) = OptionFuture::from(self.reloads.as_mut().map(|it| it.requests.recv())) => Requester::Reload(reload),
+                Some(Some(reload)) = OptionFuture::from(self.reloads.as_mut().map(|it| it.listener.next())) => Requester::Reload(reload),
             };
             let begun = if has_store {
                 tokio::select! {
@@ -157,10 +160,10 @@ impl Node {
                     .to_owned())
             };
             match begun {
-                Ok(giver) => {
+                Ok(handover) => {
                     let drain = self.upgrade_drain_timeout;
-                    let reload = asked_by.accept(&giver.version);
-                    return self.hand_over(giver, reload, stop, drain).await;
+                    let reload = asked_by.accept(handover.successor());
+                    return self.hand_over(handover, reload, stop, drain).await;
                 }
                 Err(reason) => asked_by.refuse(reason).await,
             }
@@ -169,7 +172,7 @@ impl Node {
         if outcome.is_err() && (store.remedy() == Remedy::Restart || !has_store || is_current_again) {
             tracing::warn!("the node is restarting");
             self.drain_timeout = self.drain_timeout.min(RESTART_DRAIN_MAX);
-            sockets = Some(self.sockets().unwrap_or_else(|error| {
+            sockets = Some(self.sockets_for_restart().unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot keep the listening sockets; connections are refused during the restart");
                 Vec::new()
             }));

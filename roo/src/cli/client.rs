@@ -1,5 +1,6 @@
 //! A small client of the API: one request, one connection.
 
+mod local;
 mod nodes;
 mod target;
 
@@ -7,6 +8,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +24,7 @@ use roo_kv::KEY_BYTES_MAX;
 use roo_route::parse::DurationError;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::local::ask_local_node;
 pub(crate) use self::nodes::FAILOVER_DELAY;
 use self::nodes::NodeChoice;
 use super::{cause, output, stdio};
@@ -29,6 +32,7 @@ use crate::config::Process;
 use crate::error::Failure;
 use crate::http_client::RequestBody;
 use crate::input::text;
+use crate::process::local_socket::LocalNode;
 
 /// The heading of [`ClientArgs`] in the help.
 pub(crate) const CONNECTION: &str = "Connection options";
@@ -36,16 +40,16 @@ pub(crate) const CONNECTION: &str = "Connection options";
 /// The options of every command that calls a node. If one is repeated, the last counts.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ClientArgs {
-    /// The node's API as host, host:port, port or URL, or the dashboard's URL [env: ROO_ADDR] [default: 127.0.0.1:6299]
+    /// The node's API as host, host:port, port or URL, or the dashboard's URL [env: ROO_ADDR] [default: the local node's, or 127.0.0.1:6299]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "addr", value_name = "ADDR")]
     addr: Option<String>,
-    /// The API token [env: ROO_TOKEN, ROO_TOKEN_FILE] [default: derived from the secret]
+    /// The API token [env: ROO_TOKEN, ROO_TOKEN_FILE] [default: the local node's, or derived from the secret]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "token", value_name = "TEXT")]
     token: Option<String>,
     /// The cluster secret, to derive the token and the CA from [env: ROO_SECRET, ROO_SECRET_FILE]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "secret", value_name = "TEXT")]
     secret: Option<String>,
-    /// Read the secret from the data directory of a local node [env: ROO_DATA_DIR]
+    /// The data directory of the local node [env: ROO_DATA_DIR]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "data_dir", value_name = "DIR")]
     data_dir: Option<String>,
     /// Connect with TLS; implied by an https URL [env: ROO_API_TLS]
@@ -63,6 +67,9 @@ pub(crate) struct ClientArgs {
     pub(crate) json: bool,
     #[arg(skip)]
     nodes: NodeChoice,
+    /// Asked at most once for all copies of a client.
+    #[arg(skip)]
+    local_node: Arc<OnceLock<Option<LocalNode>>>,
 }
 
 /// A command with subcommands that all call a node.
@@ -170,9 +177,9 @@ impl ClientArgs {
         Ok((self.with_timeout(probe).await?.status() == StatusCode::UNAUTHORIZED).then_some(token))
     }
 
-    /// The root token from the data directory in `ROO_DATA_DIR`, as in a task of Roo; for a node on loopback also from the
-    /// default directory.
-    pub(crate) fn local_token(&self) -> Result<Option<String>, Failure> {
+    /// The root token for an address that is not known to be the running local node's, such as that of a peer: from the data
+    /// directory in `ROO_DATA_DIR`, and for an address on loopback also from the default directory.
+    fn local_token(&self) -> Result<Option<String>, Failure> {
         let address = self.target()?.address;
         let is_loopback = address.starts_with("localhost:")
             || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
@@ -237,6 +244,13 @@ impl ClientArgs {
     }
 
     fn derived_token(&self) -> Result<Option<String>, String> {
+        if self.secret.is_none() {
+            let local = || self.called_local_node().map(|node| node.token.clone());
+            if let Some(token) = crate::config::given_token(&Process)?.or_else(local) {
+                return Ok(Some(token));
+            }
+        }
+
         let flags = self.flags();
         match crate::config::api_token(&flags, &Process)? {
             None if self.data_dir.is_some() => crate::config::data_dir_token(&flags, &Process).map(Some),

@@ -28,6 +28,36 @@ pub(crate) fn api_token(
     }
 }
 
+/// The token that a person gave as such.
+///
+/// # Errors
+/// A sentence that names what is wrong with it.
+pub(crate) fn given_token(surroundings: &dyn Surroundings) -> Result<Option<String>, String> {
+    let flags = BTreeMap::new();
+    let mut reader = Reader::new(Sources { flags: &flags, surroundings, file: None });
+    let given = reader.read("token", token);
+    reader.mistakes.pop().map_or(Ok(given), Err)
+}
+
+/// Whether a person gave this command a secret, which may be invalid.
+pub(crate) fn has_given_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> bool {
+    !matches!(Sources { flags, surroundings, file: None }.find("secret"), Ok(None))
+}
+
+/// The data directories that a node on this machine may run on, most likely first.
+pub(crate) fn local_data_dirs(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> Vec<PathBuf> {
+    let of = |flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings| {
+        let file = read_file(&BTreeMap::new(), surroundings).ok().flatten();
+        secret::data_dir(&Sources { flags, surroundings, file: file.as_ref() })
+    };
+    let package = Package::find(surroundings).filter(|_| !names_data_dir(flags, surroundings));
+    std::iter::once(of(flags, surroundings)).chain(package.map(|package| of(&BTreeMap::new(), &package))).collect()
+}
+
+fn names_data_dir(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> bool {
+    flags.contains_key("data-dir") || surroundings.env("ROO_DATA_DIR").is_some()
+}
+
 /// The secret that `--secret TEXT` stands for.
 ///
 /// # Errors
@@ -55,19 +85,19 @@ pub(crate) fn data_dir_token(
 
 /// The secret of the node on this machine, if neither that node nor this command was given one.
 pub(crate) fn generated_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> Option<Secret> {
-    let is_given = |sources: Sources<'_>| !matches!(sources.find("secret"), Ok(None));
-    if is_given(Sources { flags, surroundings, file: None }) {
+    if has_given_secret(flags, surroundings) {
         return None;
     }
 
     let generated = with_local_node(flags, surroundings, |reader| {
         let has_own_file = secret_path(&secret::data_dir(&reader.sources)).exists();
-        (has_own_file && !is_given(reader.sources)).then(|| node_secret(reader)).transpose()
+        (has_own_file && matches!(reader.sources.find("secret"), Ok(None))).then(|| node_secret(reader)).transpose()
     });
     generated.ok().flatten()
 }
 
-/// The secret as a person gave it, or as a node keeps it in its data directory.
+/// The secret as a person gave it, or as a node keeps it in its data directory. If the environment has a secret that the node on
+/// this machine has retired, the result is the node's new secret.
 ///
 /// # Errors
 /// A sentence when there is none.
@@ -83,9 +113,16 @@ pub(crate) fn present_secret(
     let given = secret::read(&mut reader).map(|given| given.secret);
     match (reader.mistakes.pop(), given) {
         (Some(mistake), _) => Err(mistake),
-        (None, Some(secret)) => Ok(secret),
+        (None, Some(secret)) if flags.contains_key("secret") => Ok(secret),
+        (None, Some(secret)) => Ok(replacement_of(&secret, &local_data_dirs(flags, surroundings)).unwrap_or(secret)),
         (None, None) => data_dir_secret(flags, surroundings),
     }
+}
+
+/// The secret that a rotation has put in the place of `given`, in one of these data directories.
+fn replacement_of(given: &Secret, data_dirs: &[PathBuf]) -> Option<Secret> {
+    let mut keyrings = data_dirs.iter().filter_map(|dir| roo_kv::Keyring::open_in(dir, given.clone()).ok());
+    Some(keyrings.find(|keyring| keyring.was_given_an_outdated_one())?.secrets().current().clone())
 }
 
 /// The secrets of which one should be the cluster's: the one that a person gave, and the one in the data directory.
@@ -134,7 +171,7 @@ fn with_local_node<T>(
     read: impl FnOnce(&mut Reader<'_>) -> Result<T, String>,
 ) -> Result<T, String> {
     let dir = secret::data_dir(&Sources { flags, surroundings, file: None });
-    let is_named = flags.contains_key("data-dir") || surroundings.env("ROO_DATA_DIR").is_some();
+    let is_named = names_data_dir(flags, surroundings);
     let no_flags = BTreeMap::new();
 
     if let Some(package) = Package::find(surroundings) {

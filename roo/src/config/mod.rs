@@ -24,6 +24,7 @@ mod otlp;
 mod outgoing;
 mod package;
 mod reader;
+mod recorded;
 pub(crate) mod reference;
 pub(crate) mod reload;
 mod secret;
@@ -48,7 +49,8 @@ use crate::input::{boolean, quote};
 pub(crate) use admission::{AdmissionConfig, CrowdSecConfig};
 pub(crate) use backup::BackupConfig;
 pub(crate) use credentials::{
-    api_tls, api_token, data_dir_token, generated_secret, known_secrets, present_secret, secret_from_flag, secret_path,
+    api_tls, api_token, data_dir_token, generated_secret, given_token, has_given_secret, known_secrets,
+    local_data_dirs, present_secret, secret_from_flag, secret_path,
 };
 pub(crate) use dashboard::DashboardLogin;
 pub(crate) use discovery::DiscoveryConfig;
@@ -61,6 +63,7 @@ pub(crate) use nats::{NatsConfig, NatsCredentials};
 pub(crate) use notify::{NotifyConfig, NotifyFormat};
 pub(crate) use otlp::OtlpConfig;
 use reader::{Reader, Separator};
+pub(crate) use recorded::Recorded;
 pub(crate) use secret::{decoded_marker, secret_from_file_or_new};
 pub(crate) use setting::SETTINGS;
 use source::{Given, Sources};

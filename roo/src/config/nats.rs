@@ -8,6 +8,7 @@ use url::Url;
 
 use super::lobby::positive_duration;
 use super::{Reader, words};
+use crate::input::ca_file::CaFile;
 use crate::input::quote;
 
 const PORT: u16 = 4222;
@@ -17,7 +18,7 @@ pub(crate) struct NatsConfig {
     /// `nats://host:port` or `tls://host:port`, without credentials. At least one.
     pub(crate) servers: Vec<String>,
     pub(crate) credentials: Option<NatsCredentials>,
-    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<CaFile>,
     pub(crate) subject: String,
     /// The interval between two announcements of a host.
     pub(crate) keep_alive: Duration,
@@ -31,7 +32,7 @@ pub(crate) enum NatsCredentials {
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Option<NatsConfig> {
-    let ca_file = reader.read("nats-ca", |text| Ok(PathBuf::from(text)));
+    let ca_file = reader.read("nats-ca", |text| Ok(PathBuf::from(text))).map(|path| reader.ca_file(&path));
     let subject = reader.value("nats-subject", subject);
     let keep_alive = reader.value("nats-keep-alive", positive_duration);
     let (servers, credentials) = reader.read("nats-url", urls)?;

@@ -11,6 +11,7 @@ use url::Url;
 
 use super::source::unquoted;
 use super::{Reader, Separator, access_log, bounds, items};
+use crate::input::ca_file::CaFile;
 use crate::input::{boolean, quote};
 
 const TRACES_PATH: &str = "/v1/traces";
@@ -28,7 +29,7 @@ pub(crate) struct OtlpConfig {
     pub(crate) url: Url,
     pub(crate) headers: HeaderMap,
     /// CA certificates to trust instead of the system's.
-    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<CaFile>,
     pub(crate) gzip: bool,
     /// For one attempt to export a batch.
     pub(crate) timeout: Duration,
@@ -72,7 +73,8 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (Trac
     let config = OtlpConfig {
         url,
         headers,
-        ca_file: exporter_variable(reader, "CERTIFICATE", |text| Ok(PathBuf::from(text))),
+        ca_file: exporter_variable(reader, "CERTIFICATE", |text| Ok(PathBuf::from(text)))
+            .map(|path| reader.ca_file(&path)),
         gzip: exporter_variable(reader, "COMPRESSION", is_gzip).unwrap_or(false),
         timeout: Duration::from_millis(timeout.unwrap_or(TIMEOUT_MILLIS) as u64),
         queue_spans: variable(reader, "OTEL_BSP_MAX_QUEUE_SIZE", spans).unwrap_or(QUEUE_SPANS),

@@ -1,10 +1,11 @@
-//! The settings of the Debian package's node. systemd gives them to the node, but a command in a shell lacks them.
+//! The settings of the Debian package's node, for a command in a shell. They name the data directory. The credentials count only
+//! while the node does not run, since a running node tells them itself.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use super::source::{Surroundings, unquoted};
+use super::source::Surroundings;
 use crate::input::text::ReadError;
 
 /// The data directory in the systemd unit.
@@ -29,10 +30,27 @@ impl<'a> Package<'a> {
         let mut variables = BTreeMap::from([("ROO_DATA_DIR".to_owned(), DATA_DIR.to_owned())]);
         let assignments = text.iter().flat_map(|text| text.lines()).filter_map(|line| line.trim().split_once('='));
         for (name, value) in assignments.filter(|(name, _)| name.starts_with("ROO_")) {
-            variables.insert(name.trim().to_owned(), unquoted(value.trim()).to_owned());
+            variables.insert(name.trim().to_owned(), unescaped(value.trim()));
         }
         Some(Self { variables, machine })
     }
+}
+
+/// A value of an `EnvironmentFile` as systemd reads it (systemd.exec(5)).
+fn unescaped(value: &str) -> String {
+    let between = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+    if let Some(literal) = between('\'') {
+        return literal.to_owned();
+    }
+
+    let quoted = between('"');
+    let mut characters = quoted.unwrap_or(value).chars().peekable();
+    let mut text = String::new();
+    while let Some(character) = characters.next() {
+        let escaped = characters.next_if(|next| character == '\\' && (quoted.is_none() || "\"\\`$".contains(*next)));
+        text.push(escaped.unwrap_or(character));
+    }
+    text
 }
 
 impl Surroundings for Package<'_> {
@@ -50,5 +68,15 @@ impl Surroundings for Package<'_> {
 
     fn read_bytes(&self, path: &Path) -> Result<Vec<u8>, ReadError> {
         self.machine.read_bytes(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn values_are_unescaped_as_by_systemd() {
+        for (written, value) in [(r#""a\$b\\c\d""#, r"a$b\c\d"), (r"a\$b\\c\d", r"a$b\cd"), (r"'a\$b'", r"a\$b")] {
+            assert_eq!(super::unescaped(written), value);
+        }
     }
 }

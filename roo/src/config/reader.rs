@@ -1,8 +1,11 @@
 //! Parses single settings, applies their defaults and collects the errors.
 
+use std::path::Path;
+
 use super::Mode;
 use super::setting::by_name;
 use super::source::{Given, Sources, unquoted};
+use crate::input::ca_file::CaFile;
 
 /// What separates the items of a list that is given as one text.
 #[derive(Clone, Copy)]
@@ -63,6 +66,12 @@ impl<'a> Reader<'a> {
             items.retain(|item| !item.is_empty());
             parse(&items)
         })
+    }
+
+    /// Reads a CA file that a setting names. An error counts only once the file is used.
+    pub(super) fn ca_file(&self, path: &Path) -> CaFile {
+        let content = self.sources.surroundings.read_bytes(path).map_err(|error| error.to_string());
+        CaFile { path: path.to_owned(), content }
     }
 
     /// The value that was given, or else the default.

@@ -328,7 +328,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .list().secret().see("../how-to/automatic-https.md#other-cas"),
     CERTIFICATES.setting("acme-challenge", "LIST", "Challenge types in order of preference (comma-separated)")
         .list().if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("certificates.md#challenge-types"),
-    CERTIFICATES.setting("acme-key", "KIND", "Key type of new certificates: p256, p384, rsa2048, or two as in p256+rsa2048")
+    CERTIFICATES.setting("acme-key", "KIND", "Key type of new certificates: p256, p384, rsa2048, rsa3072, or two as in p256+rsa2048")
         .default("p256").see("certificates.md#key-types"),
     CERTIFICATES.setting("acme-profile", "NAME", "ACME profile to request; URL=NAME for one directory")
         .list().text().if_unset("the CA's"),

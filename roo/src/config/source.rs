@@ -108,11 +108,7 @@ impl Surroundings for Process {
     }
 
     fn read(&self, path: &Path) -> io::Result<Option<String>> {
-        match self.read_bytes(path) {
-            Ok(bytes) => Ok(Some(text::decode_lossy(&bytes).into_owned() + "\n")),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(io::Error::other(error.cause)),
-        }
+        decoded_content(self.read_bytes(path))
     }
 
     fn read_bytes(&self, path: &Path) -> Result<Vec<u8>, ReadError> {
@@ -121,6 +117,15 @@ impl Surroundings for Process {
 
     fn is_unreadable(&self, name: &str) -> bool {
         std::env::var_os(name).is_some_and(|value| value.to_str().is_none())
+    }
+}
+
+/// The result of [`Surroundings::read`] from that of [`Surroundings::read_bytes`].
+pub(super) fn decoded_content(content: Result<Vec<u8>, ReadError>) -> io::Result<Option<String>> {
+    match content {
+        Ok(bytes) => Ok(Some(text::decode_lossy(&bytes).into_owned() + "\n")),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(io::Error::other(error.cause)),
     }
 }
 

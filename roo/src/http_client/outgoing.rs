@@ -1,7 +1,6 @@
 //! Calls to a URL that the operator has configured: address lists, CrowdSec, webhooks and span export. Redirects are not followed.
 
 use std::error::Error;
-use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -16,7 +15,7 @@ use roo_util::with_sources;
 use url::{Position, Url};
 
 use super::BoxError;
-use crate::input::ca_file;
+use crate::input::ca_file::{self, CaFile};
 
 /// A client for one URL. Callers set their own timeouts.
 pub(crate) struct UrlClient {
@@ -31,7 +30,7 @@ pub(crate) fn authority(url: &Url) -> &str {
 
 impl UrlClient {
     /// Trusts `ca_file`, or else the system's roots and `--outgoing-ca-file`.
-    pub(crate) fn new(url: &Url, ca_file: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn new(url: &Url, ca_file: Option<&CaFile>) -> Result<Self, String> {
         let tls = ca_file::client_config(ca_file.filter(|_| url.scheme() == "https"))?;
         Ok(Self { url: url.clone(), client: outgoing::client(tls, ClientOptions::default()) })
     }

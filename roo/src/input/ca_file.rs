@@ -1,21 +1,26 @@
 //! TLS client configurations from the CA files that settings name.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use roo_proxy::trust::{self, Roots};
 use roo_route::parse::PemBundle;
 use rustls::ClientConfig;
 
-use super::text;
+/// A file with CA certificates, as it was when the settings were read.
+#[derive(Clone)]
+pub(crate) struct CaFile {
+    pub(crate) path: PathBuf,
+    /// The error says why the file cannot be read.
+    pub(crate) content: Result<Vec<u8>, String>,
+}
 
 /// A configuration that trusts the certificates in `ca_file`, or else the system's and those of `--outgoing-ca-file`.
-pub(crate) fn client_config(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+pub(crate) fn client_config(ca_file: Option<&CaFile>) -> Result<ClientConfig, String> {
     let verifier = match ca_file {
-        Some(path) => {
+        Some(CaFile { path, content }) => {
             let invalid = |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", path.display());
-            let bytes = text::read_bytes(path, PemBundle::BYTES_MAX).map_err(|error| error.to_string())?;
-            let bundle = PemBundle::parse(bytes).map_err(|error| invalid(&error))?;
+            let bundle = PemBundle::parse(content.clone()?).map_err(|error| invalid(&error))?;
             trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid(&error))?
         }
         None => match roo_util::outgoing::ca() {

@@ -42,7 +42,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(config: &OtlpConfig) -> Result<Client, String> {
-        Ok(Client { config: config.clone(), http: UrlClient::new(&config.url, config.ca_file.as_deref())? })
+        Ok(Client { config: config.clone(), http: UrlClient::new(&config.url, config.ca_file.as_ref())? })
     }
 
     /// The collector's host and port.

@@ -68,7 +68,7 @@ fn start_watchdog(limit: Duration) -> Result<(), Failure> {
 }
 
 /// Ends the process even if the main thread blocks while it prints its last error.
-fn exit_soon(code: u8) {
+pub(super) fn exit_soon(code: u8) {
     drop(thread::Builder::new().spawn(move || {
         thread::sleep(EXIT_TIMEOUT);
         process::exit(code.into());

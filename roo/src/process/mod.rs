@@ -5,6 +5,7 @@ pub(crate) mod daemon;
 pub(crate) mod essential;
 pub(crate) mod fd_limit;
 pub(crate) mod liveness;
+pub(crate) mod local_socket;
 mod logging;
 pub(crate) mod output;
 pub(crate) mod ownership;
@@ -12,5 +13,26 @@ pub(crate) mod profile;
 pub(crate) mod sd_notify;
 pub(crate) mod signals;
 pub(crate) mod socket_activation;
+pub(crate) mod supervisor;
 pub(crate) mod systemd;
 pub(crate) mod upgrade;
+
+use std::ffi::OsStr;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use crate::error::Failure;
+
+/// Does the work of this process if a handover has started it in another role than a node's. Such a process has the node's
+/// arguments, and a variable names its role.
+pub(crate) fn run_role() -> Option<Result<(), Failure>> {
+    supervisor::resume().or_else(upgrade::run_intermediate).or_else(upgrade::run_watcher)
+}
+
+/// A command for `program` with the name and the arguments of this process.
+fn with_own_arguments(program: impl AsRef<OsStr>) -> Command {
+    let mut arguments = std::env::args_os();
+    let mut command = Command::new(program);
+    command.arg0(arguments.next().unwrap_or_else(|| "roo".into())).args(arguments);
+    command
+}

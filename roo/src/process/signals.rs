@@ -75,20 +75,32 @@ fn listen(kind: SignalKind) -> Result<Signal, Failure> {
 pub(crate) struct Stop {
     terminate: Signal,
     interrupt: Signal,
+    was_asked: bool,
 }
 
 impl Stop {
     /// Takes the signals over from now on.
     pub(crate) fn listen() -> Result<Self, Failure> {
-        Ok(Self { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? })
+        Ok(Self {
+            terminate: listen(SignalKind::terminate())?,
+            interrupt: listen(SignalKind::interrupt())?,
+            was_asked: false,
+        })
     }
 
     /// Completes when a signal comes. Nothing is lost if the future is dropped.
     pub(crate) async fn asked(&mut self) {
+        // systemd and terminals signal all processes, and the supervisor forwards that signal too. So only the supervisor can tell
+        // a second signal from the first.
+        if self.was_asked && super::supervisor::is_supervised() {
+            return std::future::pending().await;
+        }
+
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
         }
+        self.was_asked = true;
     }
 }
 

@@ -128,7 +128,9 @@ async fn the_setting_unlocks_one_node_once_that_node_knows_its_cluster() -> Resu
 async fn the_cli_finds_the_credentials_in_the_package_settings_and_the_configuration_file() -> Result<()> {
     let context = Context::new();
     let node = start(&Start::new(&context, "node").secret()?.default_lock()).await?;
-    let [dir, file, config] = ["node", "roo.secret", "roo.json"].map(|name| context.path(name).display().to_string());
+    // No node runs on this directory, so the CLI can ask none.
+    let [dir, file, config] =
+        ["stopped", "roo.secret", "roo.json"].map(|name| context.path(name).display().to_string());
     std::fs::write(&file, SECRET)?;
     std::fs::write(&config, serde_json::json!({ "secret_file": file }).to_string())?;
     std::fs::create_dir(context.path("default"))?;
@@ -136,6 +138,7 @@ async fn the_cli_finds_the_credentials_in_the_package_settings_and_the_configura
     let token = node.api.token.as_deref().unwrap_or_default();
     for (settings, variable, works) in [
         (format!("ROO_DATA_DIR={dir}\n#ROO_SECRET_FILE={file}"), None, false),
+        (format!("ROO_DATA_DIR={}", context.path("node").display()), None, true),
         (format!("ROO_DATA_DIR={dir}\nROO_SECRET_FILE={file}"), None, true),
         (format!("ROO_DATA_DIR={dir}\nROO_SECRET=\"{SECRET}\""), None, true),
         (format!("ROO_DATA_DIR={dir}\nROO_TOKEN={token}"), None, true),

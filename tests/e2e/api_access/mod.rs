@@ -2,6 +2,7 @@
 
 mod callers;
 mod hosts;
+mod local_cli;
 mod lock;
 mod scopes;
 

@@ -160,7 +160,7 @@ async fn an_upgrade_finishes_open_requests_and_refuses_no_connection() -> Result
     upload.write(&frame(DATA, "after")).await;
     upload.finish();
     ensure!(upload.response().await.text() == "before after");
-    ensure!(site.node.process.wait().await?.success());
+    site.node.process.has_drained().await?;
     ensure!(site.connect().await?.get(HOST, "/").await.text() == "fine");
     Ok(())
 }

@@ -187,7 +187,7 @@ async fn an_upgrade_loses_no_query_and_sends_no_goodbye() -> Result<()> {
 
     let upgrade = async {
         ok(&node, &["upgrade"]).await?;
-        ensure!(node.process.wait().await?.success());
+        node.process.has_drained().await?;
         node.ready().await
     };
     tokio::select! {

@@ -11,16 +11,16 @@ use crate::support::{Result, ensure};
 
 const SETTINGS: &str = "etc/default/roo";
 
-/// Runs `postinst` below `root`. With `environment`, the shell itself stands for a running node that has those variables.
-pub(super) async fn postinst(root: &Path, earlier: &str, environment: Option<&[(&str, &str)]>) -> Result<String> {
-    const WITH_STUBS: &str =
-        r#"getent() { :; }; systemctl() { [ "$1" != show ] || echo $$; }; kill() { echo "kill $1"; }; . "$0""#;
+/// Runs `postinst` below `root`. With `unit`, a node runs, and that shell code answers each call of `systemctl`.
+pub(super) async fn postinst(root: &Path, earlier: &str, unit: Option<&str>) -> Result<String> {
+    let systemctl = unit.unwrap_or(":");
+    let with_stubs =
+        format!(r#"getent() {{ :; }}; systemctl() {{ {systemctl}; }}; kill() {{ echo "kill $1"; }}; . "$0""#);
     let mut command = Command::new("sh");
-    command.args(["-c", WITH_STUBS, concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/deb/postinst")]);
+    command.args(["-c", &with_stubs, concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/deb/postinst")]);
     command.args(["configure", earlier]).env("DPKG_ROOT", root);
-    if let Some(variables) = environment {
+    if unit.is_some() {
         std::fs::create_dir_all(root.join("run/systemd/system"))?;
-        command.envs(variables.iter().copied());
     }
     succeed(&mut command).await
 }
@@ -32,31 +32,19 @@ fn root_with_settings(context: &Context, settings: &str) -> Result<PathBuf> {
     Ok(root)
 }
 
+/// `tests/shipped` checks under a real systemd that the reload applies a changed value.
 #[tokio::test]
-async fn versions_are_compared_as_numbers() -> Result<()> {
+async fn an_upgrade_reloads_the_node_or_says_what_it_has_not_applied() -> Result<()> {
     let context = Context::new();
-    let root = context.path("root");
-
-    for (earlier, needs_restart) in [("0.3.0", true), ("0.9.0", false), ("0.10.0+git20270102000000", false)] {
-        let printed = postinst(&root, earlier, Some(&[])).await?;
-        ensure!(printed.contains("kill -USR2"), "{earlier}: {printed}");
-        ensure!(printed.contains("systemctl restart roo") == needs_restart, "{earlier}: {printed}");
+    for (can_reload, reload, expected) in [
+        ("yes", "echo reloaded", "reloaded\nRoo runs the new version, with the current settings"),
+        ("yes", "false", "The earlier version keeps running"),
+        ("no", "false", "kill -USR2\nThe unit has no ExecReload"),
+    ] {
+        let unit = format!("case $1 in show) echo {can_reload};; reload) {reload};; esac");
+        let printed = postinst(&context.path("root"), "0.12.0", Some(&unit)).await?;
+        ensure!(printed.starts_with(expected), "{printed}");
     }
-    Ok(())
-}
-
-#[tokio::test]
-async fn the_new_version_does_not_start_without_a_setting_that_was_just_added() -> Result<()> {
-    let context = Context::new();
-    let root = root_with_settings(&context, "ROO_API=\"127.0.0.1:6299\"\n#ROO_PEERS=a\nROO_FEATURE_LEVEL=8\n")?;
-    let api = ("ROO_API", "127.0.0.1:6299");
-
-    let printed = postinst(&root, "0.11.0", Some(&[api])).await?;
-    ensure!(printed.contains("/etc/default/roo: ROO_FEATURE_LEVEL\n") && !printed.contains("kill"), "{printed}");
-    ensure!(printed.contains("systemctl restart roo"), "{printed}");
-
-    let printed = postinst(&root, "0.11.0", Some(&[api, ("ROO_FEATURE_LEVEL", "8")])).await?;
-    ensure!(printed == "kill -USR2\n", "{printed}");
     Ok(())
 }
 

@@ -3,26 +3,27 @@
 use anyhow::Context as _;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
+use serde_json::json;
 use tokio::process::Command;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::{Upgradable, under_load, with_websocket};
 use crate::support::cli::{text, with_timeout};
-use crate::support::cluster::SECRET;
+use crate::support::cluster::{SECRET, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::ports::free_address;
 use crate::support::upstream::Upstream;
+use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 /// `roo systemd ACTION` with the node's own environment and `settings`.
 async fn unit_command(running: &Upgradable, action: &str, settings: &[(&str, &str)]) -> Result<Command> {
-    let process = running.process().await?;
-    let environment = std::fs::read_to_string(format!("/proc/{process}/environ"))?;
+    let environment = std::fs::read_to_string(format!("/proc/{}/environ", running.process().await?))?;
 
     let mut command = Command::new(roo_bin());
     command.args(["systemd", action]).env_clear().kill_on_drop(true);
     command.envs(environment.split('\0').filter_map(|variable| variable.split_once('=')));
-    command.envs(settings.iter().copied()).env("MAINPID", process.to_string());
+    command.envs(settings.iter().copied()).env("MAINPID", running.group.0.to_string());
     Ok(command)
 }
 
@@ -90,6 +91,37 @@ async fn a_failed_reload_says_why_and_keeps_the_former_settings() -> Result<()> 
 
     load.goes_on().await?;
     load.end().await
+}
+
+#[tokio::test]
+async fn a_failed_reload_keeps_settings_whose_files_have_changed() -> Result<()> {
+    let context = Context::new();
+    let (secret, config) = (context.path("secret"), context.path("roo.json"));
+    let log = context.path("access.log");
+    std::fs::write(&secret, SECRET)?;
+    std::fs::write(&config, json!({ "secret_file": secret, "access_log": log }).to_string())?;
+
+    let start = Start::new(&context, "node").root_token().environment("ROO_CONFIG", &config);
+    let running = Upgradable::spawn(&context, start).await?;
+    // A certificate is encrypted with the secret.
+    running.node.route("secure.localhost:https", &Upstream::saying("here").await?.url()).await?;
+    let https = running.node.https_client().await?;
+    until("it has a certificate", async || https.get(running.node.https, "secure.localhost", "/").await).await?;
+
+    std::fs::write(&secret, "a secret that is wrong")?;
+    std::fs::write(&config, json!({ "secret_file": secret }).to_string())?;
+    // The second time, the process that hands over is the one that has taken over again.
+    for _ in 0..2 {
+        let failed = unit_command(&running, "reload", &[]).await?.output().await?;
+        ensure!(failed.status.code() == Some(1) && text(&failed).contains("did not become ready"), "{}", text(&failed));
+        ensure!(has_access_log(&running).await?);
+        https.get(running.node.https, "secure.localhost", "/").await?;
+    }
+
+    std::fs::write(&secret, SECRET)?;
+    let reloaded = unit_command(&running, "reload", &[]).await?.output().await?;
+    ensure!(reloaded.status.success() && !has_access_log(&running).await?, "{}", text(&reloaded));
+    Ok(())
 }
 
 #[tokio::test]

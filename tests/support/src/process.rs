@@ -67,6 +67,16 @@ impl Process {
         Ok(())
     }
 
+    /// Waits until a node's first process has drained after a handover. It then only supervises, with a single thread.
+    pub async fn has_drained(&self) -> Result<()> {
+        let threads = format!("/proc/{}/task", self.id().context("the process has ended")?);
+        let has_drained = super::wait::until("the first process has drained", async || {
+            anyhow::ensure!(std::fs::read_dir(&threads)?.count() == 1, "it has several threads");
+            Ok(())
+        });
+        has_drained.await.with_context(|| self.output())
+    }
+
     /// Waits until it ends by itself.
     pub async fn wait(&mut self) -> Result<ExitStatus> {
         tokio::time::timeout(super::wait::PATIENCE, self.child.wait())

@@ -1,34 +1,55 @@
 //! Checks the settings of the next process before a handover begins.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use roo_proxy::AccessTo;
 use rustix::fs::OFlags;
-use tokio::sync::mpsc;
 
 use crate::app::check_route_file;
 use crate::config::reload::{RestartSettings, Variables};
 use crate::config::{Config, Mode, Process};
-use crate::process::systemd::reload::{self, Environment, Reload};
+use crate::process::systemd::reload::{Environment, Listener};
+use crate::process::upgrade::{Name, Named};
 use crate::task::spawn_blocking;
 
 /// The requests of `systemctl reload`, and the settings that this process started with.
 pub(in crate::app) struct Reloads {
-    pub(super) requests: mpsc::Receiver<Reload>,
+    pub(super) listener: Listener,
     flags: BTreeMap<String, String>,
+    /// The content of the files that the settings were read from.
+    files: Vec<u8>,
     running: RestartSettings,
     access_log: Option<PathBuf>,
 }
 
 impl Reloads {
-    pub(in crate::app) fn listen(flags: &BTreeMap<String, String>, config: &Config) -> Self {
+    pub(in crate::app) fn listen(
+        flags: &BTreeMap<String, String>,
+        config: &Config,
+        files: Vec<u8>,
+        socket: Option<OwnedFd>,
+    ) -> Self {
         Self {
-            requests: reload::listen(),
+            listener: Listener::open(socket),
             flags: flags.clone(),
+            files,
             running: RestartSettings::of(config),
             access_log: access_log_of(config),
         }
+    }
+
+    /// A copy of the socket for the next process.
+    pub(super) fn socket(&self) -> Option<io::Result<Named>> {
+        let socket = self.listener.first.as_ref()?;
+        Some(socket.try_clone().map(|listener| Named { name: Name::Reload, listener }))
+    }
+
+    /// What makes the next process keep the settings of this one.
+    pub(super) fn former_settings(&self) -> io::Result<Named> {
+        Named::settings(&self.files)
     }
 
     /// Refuses an environment with an invalid setting, or with one that needs a restart.

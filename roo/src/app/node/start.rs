@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
 use super::first_start::{self, Opening};
+use super::local_cli::LocalCli;
 use super::{Before, Node, level, member_listeners, proxy, rate_usage, secret_check, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
@@ -47,6 +48,7 @@ impl Node {
         let (metrics, reopen) = prepare_process(&config, mode).await?;
 
         let stream_sockets = std::mem::take(&mut handed.streams);
+        let cli_socket = handed.cli.take();
         let bound = Bound::bind(&config, handed)?;
         let addresses = Addresses::of(&bound);
 
@@ -57,6 +59,7 @@ impl Node {
         let marker = first_start::mark(&config);
         let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
         let (store, vault) = opened.map_err(|failure| with_ownership_fix(failure, &config))?;
+        let local_cli = LocalCli::start(&config, cli_socket, addresses.api, store.keyring().clone());
 
         let (proxy, events) = proxy::start(&config, &store, bound.proxy, addresses.internal())?;
         proxy.control().inherit_stream_sockets(stream_sockets);
@@ -104,6 +107,7 @@ impl Node {
             handover,
             tasks,
             copies: bound.copies,
+            local_cli,
             upgrades: upgrade_requests,
             reloads,
         })
@@ -275,7 +279,7 @@ async fn open_store(
         tracing::warn!(
             data_dir = %config.data_dir.display(),
             "the secret that was given has been replaced; this node uses the new one from its data directory. Configure \
-             the new one: `roo secret show --data-dir` prints it"
+             the new one: `roo secret show` prints it"
         );
     }
     if let Some(former) = former {

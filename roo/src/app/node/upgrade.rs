@@ -1,20 +1,23 @@
 //! The end of a node that another process of the same node takes over from.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use ::sd_notify::NotifyState;
+use roo_proxy::Proxy;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::{ClosedPorts, Next, Node};
+use super::{ClosedPorts, LocalCli, Next, Node, Reloads};
 use crate::config::Mode;
 use crate::error::Failure;
 use crate::process::sd_notify;
 use crate::process::signals::Stop;
+use crate::process::supervisor::{self, Reports, Supervisor};
 use crate::process::systemd::reload::{Environment, Reload};
-use crate::process::upgrade::{Giver, Name, Named, Request, running_program};
-use crate::task::spawn_blocking;
+use crate::process::upgrade::{Giver, Name, Named, Request, Successor, running_program};
+use crate::task::{self, spawn_blocking};
 
 /// How long the store may take to end. Nobody waits for it, since the proxy serves on, and who takes over can't begin
 /// before.
@@ -44,11 +47,11 @@ impl Requester {
     }
 
     /// Responds to the API's caller now, since the API closes next. Returns a reload, which waits for the end of the handover.
-    pub(super) fn accept(self, version: &str) -> Option<Reload> {
+    pub(super) fn accept(self, successor: &Successor) -> Option<Reload> {
         match self {
             Self::Signal => {}
             // The caller may be gone.
-            Self::Api(request) => drop(request.send(Ok(version.to_owned()))),
+            Self::Api(request) => drop(request.send(Ok(successor.clone()))),
             Self::Reload(reload) => return Some(reload),
         }
         None
@@ -66,17 +69,26 @@ impl Requester {
     }
 }
 
+/// A handover whose new process has the sockets.
+pub(super) struct Handover {
+    giver: Giver,
+    reports: Reports,
+}
+
+impl Handover {
+    pub(super) fn successor(&self) -> &Successor {
+        &self.giver.successor
+    }
+}
+
 impl Node {
     /// Starts the program anew and gives it the sockets. Nothing changes here.
     ///
     /// # Errors
     /// What is in the way, in a sentence.
-    pub(super) async fn begin_upgrade(&self, environment: Option<Environment>) -> Result<Giver, String> {
+    pub(super) async fn begin_upgrade(&self, environment: Option<Environment>) -> Result<Handover, String> {
         if self.mode == Mode::Dev {
             return Err("`roo dev` cannot be upgraded in place; restart it".to_owned());
-        }
-        if std::process::id() == 1 {
-            return Err("this process is PID 1, so the container would exit with it; replace the container".to_owned());
         }
         if self.proxy.is_none() {
             return Err(
@@ -90,11 +102,28 @@ impl Node {
             (None, _) => {}
         }
 
-        let sockets = self.sockets().map_err(|error| format!("cannot duplicate the listening sockets: {error}"))?;
+        let reports = Reports::open().map_err(no_sockets)?;
+        let mut sockets = self.sockets().map_err(no_sockets)?;
+        sockets.push(Named { name: Name::Supervisor, listener: reports.for_successor().map_err(no_sockets)? });
+
         // Not the running file, which may have been replaced by a new version: that one is meant.
         let program = std::env::args_os().next().unwrap_or_else(|| "roo".into());
         let started = spawn_blocking(move || Giver::start(&program, &sockets, environment)).await;
-        started.map_err(|error| format!("cannot start the new process: {error}"))?
+        let giver = started.map_err(|error| format!("cannot start the new process: {error}"))??;
+        Ok(Handover { giver, reports })
+    }
+
+    /// What this process needs after it has executed its program again.
+    pub(super) fn sockets_for_restart(&self) -> io::Result<Vec<Named>> {
+        self.sockets_with_settings(supervisor::joined_socket().transpose()?)
+    }
+
+    /// The sockets for a process that must keep the settings of this one.
+    fn sockets_with_settings(&self, reports: Option<OwnedFd>) -> io::Result<Vec<Named>> {
+        let mut sockets = self.sockets()?;
+        sockets.extend(self.reloads.as_ref().map(Reloads::former_settings).transpose()?);
+        sockets.extend(reports.map(|listener| Named { name: Name::Supervisor, listener }));
+        Ok(sockets)
     }
 
     /// Copies of all sockets that are listened on. Closed ports begin to listen again, for the next process.
@@ -103,6 +132,8 @@ impl Node {
             .copies
             .iter()
             .map(|Named { name, listener }| Ok(Named { name: *name, listener: listener.try_clone()? }));
+        let own = own.chain(self.local_cli.as_ref().map(LocalCli::socket));
+        let own = own.chain(self.reloads.as_ref().and_then(Reloads::socket));
         let Some(proxy) = &self.proxy else {
             let reopened = self.closed_ports.as_ref().map(ClosedPorts::reopen).transpose()?;
             return own.chain(reopened.into_iter().flatten().map(Ok)).collect();
@@ -114,17 +145,20 @@ impl Node {
         own.chain(streams).chain(proxy.sockets()?.into_iter().map(|socket| Ok(socket.into()))).collect()
     }
 
-    /// Ends everything but the proxy, gives the store to the next process, and drains once that one serves.
+    /// Ends everything but the proxy, gives the store to the next process, and drains once that one serves. The node's first
+    /// process also becomes the supervisor, so call this on the main thread.
     pub(super) async fn hand_over(
         self,
-        giver: Giver,
+        Handover { giver, reports }: Handover,
         reload: Option<Reload>,
         mut stop: Stop,
         drain: Duration,
     ) -> Result<Next, Failure> {
-        tracing::info!(version = giver.version, "handing over to a new process");
-        let sockets = self.sockets();
-        let Self { proxy, store, tasks, stopping, shutdown, handover, copies, drain_timeout, .. } = self;
+        tracing::info!(version = giver.successor.version, "handing over to a new process");
+        let fallback_sockets = reports.for_successor().and_then(|reports| self.sockets_with_settings(Some(reports)));
+        let Self {
+            proxy, store, tasks, stopping, shutdown, handover, copies, local_cli, reloads, drain_timeout, ..
+        } = self;
         let proxy =
             proxy.ok_or_else(|| Failure::Failed("the proxy's ports are closed; start the node again".to_owned()))?;
         handover.cancel();
@@ -138,52 +172,90 @@ impl Node {
             if timeout(STORE_STOP_TIMEOUT, store.shutdown()).await.is_err() {
                 tracing::warn!("the store did not stop in time; its log is on disk");
             }
-            let reason = match giver.give_store().await {
-                Ok(next) => return Ok(next),
-                Err(reason) => reason,
-            };
-            tracing::error!(reason, "the upgrade failed; restarting the running version");
-            failure = Some(reason.clone());
-            let sockets =
-                sockets.map_err(|error| format!("{reason}; cannot duplicate the listening sockets: {error}"))?;
-            let again = spawn_blocking(move || Giver::start(&running_program(), &sockets, None)).await;
-            again.map_err(|error| error.to_string())??.give_store().await
+            match giver.give_store().await {
+                Ok(successor) => Ok(successor),
+                Err(reason) => fall_back(failure.insert(reason), fallback_sockets).await,
+            }
         };
         let outcome = tokio::select! {
             outcome = handing_over => outcome,
             () = stop.asked() => Err("stopped by a signal during the upgrade".to_owned()),
         };
-        drop(copies);
-        match &outcome {
-            Ok(next) => {
+        drop((copies, local_cli, reloads));
+
+        let outcome =
+            outcome.and_then(|successor| Ok((successor.process, announce(&successor, reports, drain_timeout)?)));
+        if let Some(reload) = reload {
+            let process = outcome.as_ref().map(|(process, _)| *process).map_err(String::clone);
+            reload.finish(failure.map_or(process, Err)).await;
+        }
+
+        match outcome {
+            Ok((process, supervisor)) => {
                 proxy.hand_over_http3();
-                sd_notify::tell(NotifyState::MainPid(*next));
                 tracing::info!(
-                    process = next,
+                    process,
                     "the new process is serving; draining requests for up to {} s",
                     drain.as_secs()
                 );
+                match supervisor {
+                    Some(supervisor) => supervise(supervisor, proxy, drain)?,
+                    None => drain_until_stopped(proxy, drain, stop, drain_timeout).await,
+                }
+                Ok(Next::End)
             }
-            Err(reason) => tracing::error!(reason, "no process has taken over; the node is exiting; start it again"),
+            Err(reason) => {
+                tracing::error!(reason, "no process has taken over; the node is exiting; start it again");
+                drain_until_stopped(proxy, drain_timeout, stop, drain_timeout).await;
+                Err(Failure::Failed(format!("{reason}; start the node again")))
+            }
         }
+    }
+}
 
-        // systemd must know the new main process before the reload ends.
-        if let Some(reload) = reload {
-            reload.finish(failure.map_or_else(|| outcome.clone(), Err)).await;
-        }
+fn no_sockets(error: io::Error) -> String {
+    format!("cannot duplicate the listening sockets: {error}")
+}
 
-        // Where nobody serves, it is to be started again soon.
-        let drain = if outcome.is_ok() { drain } else { drain_timeout };
-        // As at any stop: the first signal leaves open requests their time, the second does not.
-        let stopped = async {
-            stop.asked().await;
-            tracing::info!("stopping: draining requests for up to {} s", drain_timeout.as_secs());
-            let _ = timeout(drain_timeout, stop.asked()).await;
-        };
-        tokio::select! {
-            () = proxy.shutdown(drain) => {}
-            () = stopped => {}
-        }
-        outcome.map(|_| Next::End).map_err(|reason| Failure::Failed(format!("{reason}; start the node again")))
+/// Starts the running version with the former settings, after the new process has failed for `reason`.
+async fn fall_back(reason: &str, sockets: io::Result<Vec<Named>>) -> Result<Successor, String> {
+    tracing::error!(reason, "the upgrade failed; restarting the running version");
+    let sockets = sockets.map_err(|error| format!("{reason}; {}", no_sockets(error)))?;
+    let started = spawn_blocking(move || Giver::start(&running_program(), &sockets, None)).await;
+    started.map_err(|error| error.to_string())??.give_store().await
+}
+
+/// Tells the supervisor that `successor` serves, and systemd which process to watch. Returns the supervisor if it is this process.
+fn announce(successor: &Successor, reports: Reports, drain_timeout: Duration) -> Result<Option<Supervisor>, String> {
+    if !successor.is_supervised {
+        sd_notify::tell(NotifyState::MainPid(successor.process));
+        return Ok(None);
+    }
+
+    sd_notify::tell(NotifyState::MainPid(supervisor::first_process()));
+    reports
+        .report(successor.process, drain_timeout)
+        .map_err(|error| format!("cannot supervise the new process: {error}"))
+}
+
+/// Drains in the background, and blocks until the node has ended.
+fn supervise(supervisor: Supervisor, proxy: Proxy, drain: Duration) -> Result<(), Failure> {
+    task::spawn(async move {
+        proxy.shutdown(drain).await;
+        supervisor::end_own_drain();
+    });
+    supervisor.run()
+}
+
+/// Drains for up to `drain`. As at any stop, a first signal leaves open requests `drain_timeout`, and a second one nothing.
+async fn drain_until_stopped(proxy: Proxy, drain: Duration, mut stop: Stop, drain_timeout: Duration) {
+    let stopped = async {
+        stop.asked().await;
+        tracing::info!("stopping: draining requests for up to {} s", drain_timeout.as_secs());
+        let _ = timeout(drain_timeout, stop.asked()).await;
+    };
+    tokio::select! {
+        () = proxy.shutdown(drain) => {}
+        () = stopped => {}
     }
 }

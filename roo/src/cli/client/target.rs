@@ -12,7 +12,8 @@ use crate::cli::{cause, tls};
 use crate::config::{self, Process};
 use crate::error::Failure;
 use crate::http_client::{ConnectError, Connection};
-use crate::input::address;
+use crate::input::address::{self, ApiAddress};
+use crate::process::local_socket::LocalNode;
 
 const HTTPS_PORT: u16 = 443;
 
@@ -38,31 +39,42 @@ impl Target {
 }
 
 impl ClientArgs {
-    /// `--addr`, `ROO_ADDR`, or loopback with the port of `ROO_API`.
+    /// The [given address](Self::given_address), or else the local node's, or else the default one.
     pub(super) fn target(&self) -> Result<Target, Failure> {
-        let default_tls = || Ok(self.tls || config::api_tls(&Process).map_err(Failure::Usage)?);
-        let given = self.addr.clone().map(|text| ("--addr", text)).or_else(|| Some(("ROO_ADDR", env("ROO_ADDR")?)));
-        if let Some((source, text)) = given {
-            let api = address::api(&text).map_err(|error| Failure::Usage(format!("{source}: {error}")))?;
-            if let Some(dashboard) = dashboard_at(&text)
-                && !self.trusts_api_ca()?
-            {
-                return Ok(dashboard);
-            }
-
-            let has_tls = api.tls.map_or_else(default_tls, |tls| Ok(tls || self.tls))?;
-            return Ok(Target::api_port(api.address, has_tls));
+        if let Some(dashboard) = self.given_text().and_then(|(_, text)| dashboard_at(&text))
+            && !self.trusts_api_ca()?
+        {
+            return Ok(dashboard);
         }
 
-        let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let listen = match env("ROO_API") {
-            Some(api) => {
-                address::listen(api.trim(), local).map_err(|error| Failure::Usage(format!("ROO_API: {error}")))?
-            }
-            None => SocketAddr::new(local, address::API_PORT),
+        let ApiAddress { address, tls } = self.given_address()?.unwrap_or_else(|| {
+            let default = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), address::API_PORT);
+            ApiAddress { address: self.local_node().map_or(default, LocalNode::address).to_string(), tls: None }
+        });
+        let has_tls = match (tls, self.called_local_node()) {
+            (Some(tls), _) => tls,
+            (None, Some(node)) => node.has_tls,
+            (None, None) => config::api_tls(&Process).map_err(Failure::Usage)?,
         };
+        Ok(Target::api_port(address, has_tls || self.tls))
+    }
+
+    /// `--addr`, `ROO_ADDR`, or loopback with the port of `ROO_API`.
+    pub(super) fn given_address(&self) -> Result<Option<ApiAddress>, Failure> {
+        if let Some((source, text)) = self.given_text() {
+            return address::api(&text).map(Some).map_err(|error| Failure::Usage(format!("{source}: {error}")));
+        }
+
+        let Some(api) = env("ROO_API") else { return Ok(None) };
+        let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let listen = address::listen(api.trim(), local).map_err(|error| Failure::Usage(format!("ROO_API: {error}")))?;
         let ip = if listen.ip().is_unspecified() { local } else { listen.ip() };
-        Ok(Target::api_port(SocketAddr::new(ip, listen.port()).to_string(), default_tls()?))
+        Ok(Some(ApiAddress { address: SocketAddr::new(ip, listen.port()).to_string(), tls: None }))
+    }
+
+    /// The name and the value of `--addr` or `ROO_ADDR`.
+    fn given_text(&self) -> Option<(&'static str, String)> {
+        self.addr.clone().map(|text| ("--addr", text)).or_else(|| Some(("ROO_ADDR", env("ROO_ADDR")?)))
     }
 
     /// Whether the caller has the CA of `--api-tls`, so that `https://NAME` means the API port.
@@ -108,7 +120,10 @@ impl ClientArgs {
     }
 
     fn secrets(&self) -> Result<Vec<Secret>, Failure> {
-        config::known_secrets(&self.flags(), &Process).map_err(Failure::Usage)
+        match self.called_local_node() {
+            Some(node) => Ok(vec![self.secret_of(Some(node))?]),
+            None => config::known_secrets(&self.flags(), &Process).map_err(Failure::Usage),
+        }
     }
 }
 

@@ -82,9 +82,9 @@ fn nats(config: &NatsConfig) -> Result<Nats, Failure> {
         Some(NatsCredentials::Password { user, password }) => nats.with_password(user.clone(), password.clone()),
         None => nats,
     };
-    let Some(path) = &config.ca_file else { return Ok(nats) };
+    let Some(file) = &config.ca_file else { return Ok(nats) };
     Ok(nats
-        .with_tls(ca_file::client_config(Some(path)).map_err(|error| Failure::Usage(format!("--nats-ca: {error}")))?))
+        .with_tls(ca_file::client_config(Some(file)).map_err(|error| Failure::Usage(format!("--nats-ca: {error}")))?))
 }
 
 fn callback(config: &CallbackConfig) -> Callback {

@@ -1,4 +1,4 @@
-//! `ExecReload` and `ExecStop` of the systemd unit. systemd names the node's process in `MAINPID`.
+//! `ExecReload` and `ExecStop` of the systemd unit. systemd names the node's first process in `MAINPID`.
 
 pub(crate) mod reload;
 pub(crate) mod stop;

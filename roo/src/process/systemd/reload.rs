@@ -1,7 +1,8 @@
 //! `roo systemd reload`: gives a node the environment for its next process.
 //!
 //! The node cannot read `/etc/default/roo`, but systemd reads that file again for each command of the unit. The command sends
-//! its environment to an abstract Unix socket that is named after the node's process, and waits for the outcome.
+//! its environment to an abstract Unix socket that is named after the node's first process, and waits for the outcome. Each
+//! successor inherits that socket.
 //!
 //! The API would not do. An environment can run any program, which no token may. And the new settings may have another secret
 //! or API address than the running node.
@@ -10,20 +11,26 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
+use std::os::fd::OwnedFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, SocketAddr};
+use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use parking_lot::Mutex;
 use rustix::net::sockopt::socket_peercred;
-use rustix::process::{Pid, geteuid, getpid};
+use rustix::process::{Pid, getpid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc;
 
 use super::{MAIN_PID, main_process};
 use crate::error::Failure;
-use crate::task;
+use crate::process::{local_socket, supervisor};
 
 const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
+/// How long a command may take to send its environment.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
 
@@ -54,12 +61,12 @@ pub(crate) fn run() -> Result<(), Failure> {
         Failure::Failed(format!("cannot ask process {} to reload: {error}; restart Roo", node.as_raw_nonzero()))
     })?;
     let next = outcome.map_err(|reason| Failure::Failed(format!("the settings were not applied: {reason}")))?;
-    println!("process {next} serves with the new settings, process {} is draining", node.as_raw_nonzero());
+    println!("process {next} serves with the new settings");
     Ok(())
 }
 
 fn request(node: Pid) -> io::Result<Outcome> {
-    let mut stream = net::UnixStream::connect_addr(&address(node)?)?;
+    let mut stream = net::UnixStream::connect_addr(&SocketAddr::from_abstract_name(name(node))?)?;
     // Any user can bind an abstract name, and the environment may have secrets.
     if socket_peercred(&stream)?.pid != node {
         return Err(io::Error::other("another process has its socket"));
@@ -74,43 +81,53 @@ fn request(node: Pid) -> io::Result<Outcome> {
     postcard::from_bytes(&response).map_err(|_| io::Error::other("it has closed the connection"))
 }
 
-/// The node's side. Call it before systemd learns of this process. A node also runs without the socket.
-pub(crate) fn listen() -> mpsc::Receiver<Reload> {
-    let (sender, reloads) = mpsc::channel(1);
-    // PID 1 cannot hand over, and containers on the host's network would compete for its name.
-    if std::process::id() == 1 {
-        return reloads;
-    }
-
-    match bind() {
-        Ok(listener) => drop(task::spawn(accept(listener, sender))),
-        Err(error) => tracing::warn!(%error, "cannot listen for `systemctl reload`"),
-    }
-    reloads
+/// The node's side.
+pub(crate) struct Listener {
+    /// The socket that is named after the first process.
+    pub(crate) first: Option<OwnedFd>,
+    /// The lock only makes this type `Sync`.
+    requests: Mutex<BoxStream<'static, Reload>>,
 }
 
-fn bind() -> io::Result<UnixListener> {
-    let listener = net::UnixListener::bind_addr(&address(getpid())?)?;
-    listener.set_nonblocking(true)?;
-    UnixListener::from_std(listener)
+impl Listener {
+    /// Call it before systemd learns of this process. A node also runs without the sockets.
+    pub(crate) fn open(inherited: Option<OwnedFd>) -> Self {
+        let first = inherited.or_else(|| if supervisor::is_supervised() { None } else { bind() });
+        // A script may name the process that `roo status` shows.
+        let own = supervisor::is_supervised().then(bind).flatten();
+
+        let listeners = first.iter().chain(&own).filter_map(|socket| local_socket::listener(socket).ok());
+        let requests = stream::select_all(listeners.map(requests_of)).boxed();
+        Self { first, requests: Mutex::new(requests) }
+    }
+
+    /// Accepts a command only while it is polled, so one that arrives during a handover waits for the next process. Nothing is
+    /// lost if the future is dropped.
+    pub(crate) async fn next(&mut self) -> Option<Reload> {
+        self.requests.get_mut().next().await
+    }
 }
 
-async fn accept(listener: UnixListener, reloads: mpsc::Sender<Reload>) {
-    while !reloads.is_closed() {
-        let Ok((command, _)) = listener.accept().await else {
-            // The process has run out of descriptors.
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-            continue;
-        };
+fn bind() -> Option<OwnedFd> {
+    // systemd runs no command in a container, and containers on the host's network would compete for the names.
+    if supervisor::first_process() == 1 {
+        return None;
+    }
+    let bound = local_socket::bind_name(&name(getpid()));
+    bound.inspect_err(|error| tracing::warn!(%error, "cannot listen for `systemctl reload`")).ok()
+}
 
+fn requests_of(listener: UnixListener) -> BoxStream<'static, Reload> {
+    let requests = stream::unfold(listener, |listener| async move {
         // The node's own user and root can run any program as that user anyway.
-        if command.peer_cred().is_ok_and(|peer| peer.uid() == 0 || peer.uid() == geteuid().as_raw()) {
-            task::spawn(receive(command, reloads.clone()));
-        }
-    }
+        let command = local_socket::accept_privileged(&listener).await;
+        let reload = tokio::time::timeout(RECEIVE_TIMEOUT, receive(command)).await.ok().flatten();
+        Some((reload, listener))
+    });
+    requests.filter_map(std::future::ready).boxed()
 }
 
-async fn receive(mut command: UnixStream, reloads: mpsc::Sender<Reload>) -> Option<()> {
+async fn receive(mut command: UnixStream) -> Option<Reload> {
     let mut message = Vec::new();
     command.read_to_end(&mut message).await.ok()?;
     let mut environment: Environment = postcard::from_bytes(&message).ok()?;
@@ -119,9 +136,9 @@ async fn receive(mut command: UnixStream, reloads: mpsc::Sender<Reload>) -> Opti
     environment.retain(|name, _| name != MAIN_PID);
     environment.extend(std::env::var_os(NOTIFY_SOCKET).map(|socket| (OsString::from(NOTIFY_SOCKET), socket)));
 
-    reloads.send(Reload { environment, command }).await.ok()
+    Some(Reload { environment, command })
 }
 
-fn address(node: Pid) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(format!("roo/reload/{}", node.as_raw_nonzero()))
+fn name(node: Pid) -> String {
+    format!("roo/reload/{}", node.as_raw_nonzero())
 }

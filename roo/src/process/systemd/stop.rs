@@ -1,7 +1,7 @@
 //! `roo systemd stop`: sends SIGTERM to all processes of a node, and waits until they have drained.
 //!
-//! After a handover, the main process is not systemd's child, and its predecessors may still have open requests. On cgroup v1
-//! in a container, systemd waits for none of them before it sends SIGKILL.
+//! After a handover from 0.12.0, the main process is not systemd's child, and its predecessor may still have open requests. On
+//! cgroup v1 in a container, systemd waits for none of them before it sends SIGKILL.
 
 use std::time::Duration;
 use std::{fs, thread};

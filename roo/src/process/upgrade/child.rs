@@ -6,16 +6,16 @@ use std::os::unix::net::UnixStream;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::wire::{self, unexpected};
-use super::{Handed, STEP_TIMEOUT, VARIABLE, sockets};
+use super::{Handed, STEP_TIMEOUT, SUPERVISED, VARIABLE, sockets, unsupervised};
 use crate::error::Failure;
+use crate::process::supervisor;
 
 /// A process that takes over, with its line to the one before it.
 pub(crate) struct Taker {
     stream: UnixStream,
-    handed: Handed,
 }
 
-/// As [`Taker`], once it has its sockets.
+/// As [`Taker`], once it has a runtime.
 pub(crate) struct Waiting {
     stream: BufReader<tokio::net::UnixStream>,
 }
@@ -25,30 +25,28 @@ impl Taker {
     ///
     /// # Errors
     /// If the process before this one does not keep to the steps.
-    pub(crate) fn begin() -> Result<Option<Self>, Failure> {
-        if std::env::var_os(VARIABLE).is_none() {
-            return Ok(None);
-        }
-        Self::take().map(Some).map_err(fault)
+    pub(crate) fn begin() -> Result<Option<(Self, Handed)>, Failure> {
+        let Some(kind) = std::env::var_os(VARIABLE) else { return Ok(None) };
+        let greeting = if kind == SUPERVISED { format!("join {}", std::process::id()) } else { "hello".to_owned() };
+        Self::take(&greeting).map(Some).map_err(fault)
     }
 
-    fn take() -> io::Result<Self> {
+    fn take(greeting: &str) -> io::Result<(Self, Handed)> {
         let stream = wire::standard_input()?;
         stream.set_read_timeout(Some(STEP_TIMEOUT))?;
-        wire::send(&stream, concat!("hello ", env!("CARGO_PKG_VERSION")), &[])?;
+        wire::send(&stream, &format!("{greeting} {}", env!("CARGO_PKG_VERSION")), &[])?;
         let handed = sockets::take(&stream, || wire::send(&stream, "next", &[]))?;
-        Ok(Self { stream, handed })
+        Ok((Self { stream }, handed))
     }
 
-    /// The sockets; what is left waits for the store.
+    /// Registers the line with the runtime.
     ///
     /// # Errors
     /// If the line can't be used any more.
-    pub(crate) fn split(self) -> Result<(Handed, Waiting), Failure> {
-        let Self { stream, handed } = self;
+    pub(crate) fn into_waiting(self) -> Result<Waiting, Failure> {
+        let Self { stream } = self;
         let registered = stream.set_nonblocking(true).and_then(|()| tokio::net::UnixStream::from_std(stream));
-        let stream = BufReader::new(registered.map_err(fault)?);
-        Ok((handed, Waiting { stream }))
+        Ok(Waiting { stream: BufReader::new(registered.map_err(fault)?) })
     }
 }
 
@@ -72,6 +70,9 @@ impl Waiting {
     /// # Errors
     /// If nobody hears it.
     pub(crate) async fn ready(mut self) -> Result<(), Failure> {
+        if !supervisor::is_supervised() {
+            unsupervised::start_watcher();
+        }
         self.say("ready").await.map_err(fault)
     }
 

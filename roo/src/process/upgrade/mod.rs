@@ -2,16 +2,17 @@
 //!
 //! The running process starts the new one with a socket as its standard input. Each step is a line over it:
 //!
-//! 1. new: `hello <version>`. It runs, and understands its settings.
+//! 1. new: `join <process ID> <version>`, which means that it will run under the [supervisor](super::supervisor). To and from
+//!    0.12.0, which has none, the line is `hello <version>`.
 //! 2. old: `sockets <names>`, with the listening sockets (unix(7), `SCM_RIGHTS`), a few at a time; new: `next` after each;
 //!    old: `all`.
 //! 3. new: `bound`. It has all it needs but the store.
 //! 4. old: closes the API and the store, while its proxy serves on from what it knows; `store`.
 //! 5. new: opens the store, loads what the proxy needs, accepts connections; `ready`.
-//! 6. old: drains and ends.
+//! 6. old: reports the new process to the supervisor, drains and ends.
 //!
 //! Until the fourth step nothing has changed, whatever goes wrong. After it the old process has no store any more: should the
-//! new one fail then, it starts the program that it runs itself in the same way.
+//! new one fail then, it starts the program that it runs itself in the same way, with the former settings.
 //!
 //! A process that starts itself anew, and keeps its id, has nobody to talk to: the program that it becomes finds the
 //! lines of the second step in its standard input.
@@ -20,23 +21,32 @@ mod child;
 mod parent;
 pub(crate) mod reexec;
 mod sockets;
+mod spawn;
+mod unsupervised;
 mod wire;
 
+use std::fs::File;
+use std::io::{self, Seek, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use roo_proxy::{ListeningSocket, StreamSocket};
 use roo_route::{Scheme, Transport};
+use rustix::fs::{MemfdFlags, memfd_create};
 
 pub(crate) use child::{Taker, Waiting};
-pub(crate) use parent::{Giver, running_program};
+pub(crate) use parent::{Giver, Successor, running_program};
+pub(super) use spawn::run_intermediate;
+pub(super) use unsupervised::run_watcher;
 
-/// Somebody who wants this process replaced, and waits for the version of the one that will, or for what is in the way.
-pub(crate) type Request = tokio::sync::oneshot::Sender<Result<String, String>>;
+/// Somebody who wants this process replaced, and waits for the one that will, or for what is in the way.
+pub(crate) type Request = tokio::sync::oneshot::Sender<Result<Successor, String>>;
 
 /// Set for a process that is to take over from another.
 const VARIABLE: &str = "ROO_HANDOVER";
+/// The value of [`VARIABLE`] if a supervisor adopts the process. 0.12.0 sets `1`.
+const SUPERVISED: &str = "supervised";
 /// Set for a process that has started itself anew and kept its sockets. Not `ROO_…`: those are settings, and programs
 /// warn of one that they do not know.
 const KEPT_VARIABLE: &str = "KEPT_BY_ROO";
@@ -68,10 +78,18 @@ pub(crate) enum Name {
     DnsUdp,
     DnsTcp,
     Dispatch,
+    /// The local socket for the CLI.
+    Cli,
+    /// The socket for `systemctl reload` that is named after the first process.
+    Reload,
+    /// The socket for reports to the supervisor.
+    Supervisor,
+    /// A file in memory, with the content of the files that the settings were read from.
+    Settings,
 }
 
 impl Name {
-    const ALL: [(&'static str, Self); 12] = [
+    const ALL: [(&'static str, Self); 16] = [
         ("route-tcp", Self::Stream(Transport::Tcp)),
         ("route-udp", Self::Stream(Transport::Udp)),
         ("http", Self::Proxy { scheme: Scheme::Http, is_routes: false }),
@@ -82,6 +100,10 @@ impl Name {
         ("dns-udp", Self::DnsUdp),
         ("dns-tcp", Self::DnsTcp),
         ("dispatch", Self::Dispatch),
+        ("cli", Self::Cli),
+        ("reload", Self::Reload),
+        ("supervisor", Self::Supervisor),
+        ("settings", Self::Settings),
         ("route-http", Self::Proxy { scheme: Scheme::Http, is_routes: true }),
         ("route-https", Self::Proxy { scheme: Scheme::Https, is_routes: true }),
     ];
@@ -92,6 +114,21 @@ impl Name {
 
     fn text(self) -> &'static str {
         Self::ALL.iter().find(|(_, own)| *own == self).map_or("", |(name, _)| name)
+    }
+
+    /// Whether a process that greets with `hello` does not know this name.
+    fn needs_join(self) -> bool {
+        matches!(self, Self::Cli | Self::Reload | Self::Supervisor | Self::Settings)
+    }
+}
+
+impl Named {
+    /// Makes the next process read `files` instead of the files of its settings.
+    pub(crate) fn settings(files: &[u8]) -> io::Result<Self> {
+        let mut file = File::from(memfd_create("settings", MemfdFlags::CLOEXEC)?);
+        file.write_all(files)?;
+        file.rewind()?;
+        Ok(Self { name: Name::Settings, listener: file.into() })
     }
 }
 
@@ -119,6 +156,10 @@ pub(crate) struct Handed {
     pub(crate) dns_udp: Option<UdpSocket>,
     pub(crate) dns_tcp: Option<TcpListener>,
     pub(crate) dispatch: Option<TcpListener>,
+    pub(crate) cli: Option<OwnedFd>,
+    pub(crate) reload: Option<OwnedFd>,
+    pub(crate) settings: Option<File>,
+    supervisor: Option<OwnedFd>,
 }
 
 impl From<Vec<Named>> for Handed {
@@ -136,6 +177,10 @@ impl From<Vec<Named>> for Handed {
                 Name::DnsUdp => handed.dns_udp = Some(listener.into()),
                 Name::Dispatch => handed.dispatch = Some(listener.into()),
                 Name::DnsTcp => handed.dns_tcp = Some(listener.into()),
+                Name::Cli => handed.cli = Some(listener),
+                Name::Reload => handed.reload = Some(listener),
+                Name::Supervisor => handed.supervisor = Some(listener),
+                Name::Settings => handed.settings = Some(listener.into()),
             }
         }
         handed

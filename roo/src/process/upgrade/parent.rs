@@ -2,23 +2,31 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
 
+use rustix::process::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::wire::{self, unexpected};
-use super::{KEPT_VARIABLE, Named, READY_TIMEOUT, STEP_TIMEOUT, VARIABLE, sockets};
+use super::{Named, READY_TIMEOUT, STEP_TIMEOUT, sockets, spawn};
 use crate::process::systemd::reload::Environment;
+
+/// The process that takes over.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Successor {
+    pub(crate) process: u32,
+    /// The version that it says it is.
+    pub(crate) version: String,
+    /// False after a rollback to 0.12.0. The service manager must then watch that process itself.
+    pub(crate) is_supervised: bool,
+}
 
 /// The next process, which has the sockets and waits for the store. Dropping this ends it.
 pub(crate) struct Giver {
-    child: Option<Child>,
+    /// `None` once it has taken over.
+    child: Option<Pid>,
     stream: UnixStream,
-    /// The version that it says it is.
-    pub(crate) version: String,
+    pub(crate) successor: Successor,
 }
 
 /// The file that this process runs, even if it was replaced or removed.
@@ -33,45 +41,30 @@ impl Giver {
     /// # Errors
     /// What went wrong, in a sentence. The program is ended, and nothing has changed.
     pub(crate) fn start(program: &OsStr, sockets: &[Named], environment: Option<Environment>) -> Result<Self, String> {
-        let (stream, theirs) =
-            UnixStream::pair().map_err(|error| format!("cannot create a socket for the new process: {error}"))?;
-
-        let mut command = Command::new(program);
-        if let Some(environment) = environment {
-            command.env_clear().envs(environment);
-        }
-
-        let mut arguments = std::env::args_os();
-        let child = command
-            .arg0(arguments.next().unwrap_or_else(|| "roo".into()))
-            .args(arguments)
-            .env(VARIABLE, "1")
-            .env_remove(KEPT_VARIABLE)
-            .stdin(Stdio::from(OwnedFd::from(theirs)))
-            .spawn()
+        let (child, stream) = spawn::start(program, environment)
             .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
-        // It holds the other end of the socket, which must close when the new process exits.
-        drop(command);
 
-        let mut giver = Self { child: Some(child), stream, version: String::new() };
-        match giver.give(sockets) {
-            Ok(version) => {
-                giver.version = version;
-                Ok(giver)
-            }
-            Err(error) => {
-                Err(format!("the new process failed before it received the listening sockets: {error}; see its log"))
-            }
-        }
+        let mut giver = Self { child: Some(child), stream, successor: Successor::default() };
+        giver.successor = giver
+            .give(child.as_raw_nonzero().get().unsigned_abs(), sockets)
+            .map_err(|error| format!("the new process failed to start: {error}; see its log"))?;
+        Ok(giver)
     }
 
-    fn give(&self, sockets: &[Named]) -> io::Result<String> {
+    fn give(&self, process: u32, sockets: &[Named]) -> io::Result<Successor> {
         self.stream.set_read_timeout(Some(STEP_TIMEOUT))?;
-        let hello = self.hear()?;
-        let version = hello.strip_prefix("hello ").ok_or_else(|| unexpected(&hello))?.to_owned();
-        sockets::give(&self.stream, sockets, || self.expect("next"))?;
+        let greeting = self.hear()?;
+        let (version, is_supervised) = match greeting.split(' ').collect::<Vec<_>>()[..] {
+            // The IDs differ if the program is a script that has started Roo without `exec`.
+            ["join", id, version] => (version.to_owned(), id.parse() == Ok(process)),
+            ["hello", version] => (version.to_owned(), false),
+            _ => return Err(unexpected(&greeting)),
+        };
+
+        let known: Vec<_> = sockets.iter().filter(|socket| is_supervised || !socket.name.needs_join()).collect();
+        sockets::give(&self.stream, &known, || self.expect("next"))?;
         self.expect("bound")?;
-        Ok(version)
+        Ok(Successor { process, version, is_supervised })
     }
 
     fn hear(&self) -> io::Result<String> {
@@ -83,15 +76,17 @@ impl Giver {
         if heard == line { Ok(()) } else { Err(unexpected(&heard)) }
     }
 
-    /// Says that the store is free, and waits until the next process accepts connections. From then on it is on its own:
-    /// its id.
+    /// Says that the store is free, and waits until the next process accepts connections. From then on it is on its own.
     ///
     /// # Errors
     /// What went wrong, in a sentence. The next process has ended.
-    pub(crate) async fn give_store(mut self) -> Result<u32, String> {
+    pub(crate) async fn give_store(mut self) -> Result<Successor, String> {
         let ready = tokio::time::timeout(READY_TIMEOUT, self.await_ready()).await;
         match ready {
-            Ok(Ok(())) => Ok(self.child.take().map_or(0, |child| child.id())),
+            Ok(Ok(())) => {
+                self.child = None;
+                Ok(self.successor.clone())
+            }
             Ok(Err(error)) => Err(format!("the new process did not become ready: {error}; see its log")),
             Err(_) => Err(format!("the new process was not ready within {} s", READY_TIMEOUT.as_secs())),
         }
@@ -114,10 +109,8 @@ impl Giver {
 
 impl Drop for Giver {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
-            let _ = child.kill();
-            let _ = child.wait();
+        if let Some(child) = self.child {
+            spawn::kill(child);
         }
     }
 }

@@ -18,12 +18,6 @@ pub(crate) enum Command {
 }
 
 pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Failure> {
-    let mut client = client.clone();
-    if !client.has_token()?
-        && let Some(token) = client.local_token()?
-    {
-        client.give_token(token);
-    }
     let (method, report) = match command {
         Command::Lock => (
             Method::PUT,

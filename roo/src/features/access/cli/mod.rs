@@ -18,5 +18,5 @@ pub(super) const EXAMPLES: &[Examples] = &[
     ("secret rotate", &["roo secret rotate --to new-secret"]),
     ("secret status", &["roo secret status"]),
     ("secret finish", &["roo secret finish"]),
-    ("secret show", &["roo secret show --data-dir /var/lib/roo"]),
+    ("secret show", &["roo secret show"]),
 ];

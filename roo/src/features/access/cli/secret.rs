@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::cli::client::{ClientArgs, FAILOVER_DELAY};
 use crate::cli::output;
 use crate::cli::response::{self, cells};
-use crate::config::{Process, present_secret, secret_from_file_or_new};
+use crate::config::secret_from_file_or_new;
 use crate::error::Failure;
 use crate::model::access::{NewSecret, RotationPhase, RotationStatus};
 use crate::store::keys;
@@ -42,13 +42,13 @@ pub(crate) enum Command {
 }
 
 pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Failure> {
-    let present = || present_secret(&client.flags(), &Process).map_err(Failure::Usage);
+    let present = || client.secret_of(client.called_local_node());
     let mut client = client.clone();
-    if !client.has_token()? {
+    if !matches!(command, Command::Show) && !client.has_token()? {
         client.give_token(present()?.api_token());
     }
     match command {
-        Command::Show => println!("{}", *present()?.reveal()),
+        Command::Show => println!("{}", *client.secret_of(client.local_node())?.reveal()),
         Command::Status => client.print(&client.get("/roo/v1/secret").await?, |status: &RotationStatus| {
             let values = cells![status.current, status.phase, status.from, status.to, status.waiting_for];
             for (name, value) in ["current:", "phase:", "from:", "to:", "waiting for:"].iter().zip(values) {

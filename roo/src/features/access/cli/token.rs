@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::cli::client::{self, ClientArgs, escape};
 use crate::cli::response::{Response, cells};
-use crate::config::{Process, api_token, data_dir_token, secret_from_flag};
+use crate::config::{Process, data_dir_token, given_token, has_given_secret, present_secret, secret_from_flag};
 use crate::error::Failure;
 use crate::model::access::{Token, TokenCreated};
 use crate::store::keys;
@@ -71,46 +71,51 @@ enum Command {
 
 pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     match &args.command {
-        None => print_root(args),
+        None => client::block_on(async { print_root(args) }),
         Some(command) => client::block_on(call(command)),
     }
 }
 
-/// Prints the token that follows from the secret.
+/// Prints the token that was given, or that follows from the given secret, or else the local node's.
 fn print_root(args: &Args) -> Result<(), Failure> {
-    let mut flags = BTreeMap::new();
-    flags.extend(args.data_dir.clone().map(|text| ("data-dir".to_owned(), text)));
     // A token in the environment may be for something else.
-    let said = args.secret.as_deref().map(secret_from_flag).transpose();
-    let said = said.map_err(Failure::Usage)?.map(|secret| secret.api_token());
-    let token =
-        match said.map_or_else(|| api_token(&flags, &Process), |token| Ok(Some(token))).map_err(Failure::Usage)? {
-            Some(token) => token,
-            None => data_dir_token(&flags, &Process).map_err(Failure::Failed)?,
-        };
+    let token = match &args.secret {
+        Some(text) => secret_from_flag(text).map_err(Failure::Usage)?.api_token(),
+        None => root_token(args.data_dir.as_deref())?,
+    };
     println!("{token}");
     Ok(())
 }
 
-/// Those of a token's `prefixes` that do not stand for one of its sites.
+fn root_token(data_dir: Option<&str>) -> Result<String, Failure> {
+    if let Some(token) = given_token(&Process).map_err(Failure::Usage)? {
+        return Ok(token);
+    }
+
+    let flags = BTreeMap::from_iter(data_dir.map(|text| ("data-dir".to_owned(), text.to_owned())));
+    if has_given_secret(&flags, &Process) {
+        return present_secret(&BTreeMap::new(), &Process).map(|secret| secret.api_token()).map_err(Failure::Usage);
+    }
+    match client::ask_local_node(&flags) {
+        Some(node) => Ok(node.token),
+        None => data_dir_token(&flags, &Process).map_err(Failure::Failed),
+    }
+}
+
+/// Those of a token's `prefixes` that do not stand for one of its sites. The empty prefix is called `all`.
 fn other_prefixes(token: &Token, prefixes: &[String]) -> Vec<String> {
     let is_site =
         |prefix: &str| keys::site_of_prefix(prefix).is_some_and(|site| token.sites.contains(&site.to_string()));
-    prefixes.iter().filter(|prefix| !is_site(prefix)).cloned().collect()
+    prefixes
+        .iter()
+        .filter(|prefix| !is_site(prefix))
+        .map(|prefix| if prefix.is_empty() { "all" } else { prefix }.to_owned())
+        .collect()
 }
 
 async fn call(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Add { name, host, read, write, site, admin, export, ttl, client } => {
-            // Only the root token may grant exports, also on a node that lets callers in without a token.
-            let mut client = client.clone();
-            if *export
-                && !client.has_token()?
-                && let Some(token) = client.local_token()?
-            {
-                client.give_token(token);
-            }
-
             let sites: Vec<String> = site.iter().map(keys::site_prefix).collect();
             let [read, write] = [read, write].map(|prefixes| [&prefixes[..], &sites[..]].concat());
             let mut wanted = json!({

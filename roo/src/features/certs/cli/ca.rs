@@ -8,7 +8,7 @@ use crate::api::api_ca::ApiCa;
 use crate::cli::client::ClientArgs;
 use crate::cli::output;
 use crate::cli::response::cells;
-use crate::config::{Process, present_secret};
+use crate::config::{Process, has_given_secret};
 use crate::error::Failure;
 use crate::features::certs::model::{Ca, CaCertificate};
 
@@ -36,7 +36,9 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
             print!("{}", String::from_utf8_lossy(&pem));
         }
         Some(Command::Api) => {
-            let secret = present_secret(&args.client.flags(), &Process).map_err(Failure::Usage)?;
+            // A given secret may be that of another cluster.
+            let node = args.client.local_node().filter(|_| !has_given_secret(&args.client.flags(), &Process));
+            let secret = args.client.secret_of(node)?;
             print!("{}", ApiCa::of(&secret).map_err(|error| Failure::Failed(error.to_string()))?.pem());
         }
     }

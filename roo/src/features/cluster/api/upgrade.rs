@@ -8,6 +8,7 @@ use super::Shared;
 use crate::api::{ApiError, Json};
 use crate::features::cluster::model::Upgraded;
 use crate::model::OK;
+use crate::process::upgrade::Successor;
 
 /// `POST /roo/v1/upgrade`. Answered once the next process has the listening sockets; the store goes over after that.
 pub(crate) async fn upgrade(State(api): Shared) -> Result<Json<Upgraded>, ApiError> {
@@ -15,7 +16,9 @@ pub(crate) async fn upgrade(State(api): Shared) -> Result<Json<Upgraded>, ApiErr
     let (request, answer) = oneshot::channel();
     api.upgrades.send(request).await.map_err(|_| stopping())?;
     match answer.await.map_err(|_| stopping())? {
-        Ok(version) => Ok(Json(Upgraded { ok: OK, process: std::process::id(), version })),
+        Ok(Successor { process, version, .. }) => {
+            Ok(Json(Upgraded { ok: OK, process: std::process::id(), successor: Some(process), version }))
+        }
         Err(reason) => Err(ApiError::new(StatusCode::CONFLICT, "no-upgrade", reason)),
     }
 }

@@ -63,6 +63,9 @@ pub(crate) struct Upgraded {
     pub(crate) ok: Success,
     /// The old process's ID.
     pub(crate) process: u32,
+    /// The new process's ID. 0.12.0 does not send it.
+    #[serde(default)]
+    pub(crate) successor: Option<u32>,
     pub(crate) version: String,
 }
 
