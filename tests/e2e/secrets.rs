@@ -335,6 +335,29 @@ async fn by_force_a_change_leaves_members_behind_that_are_away() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_new_node_with_the_retired_secret_says_why_it_cannot_join() -> Result<()> {
+    let context = Context::new();
+    let member = Start::new(&context, "member").secret()?.spawn().await?;
+    member.ready().await?;
+    let file = context.path("new-secret");
+    std::fs::write(&file, NEW_SECRET)?;
+    for (present, args) in [(SECRET, &["rotate", "--to", &file.to_string_lossy()][..]), (NEW_SECRET, &["finish"])] {
+        let output = secret(&member, present, args).await?;
+        ensure!(output.status.success(), "{}", said(&output));
+    }
+    let retired = token_of(SECRET)?;
+    until("the old secret is refused", async || Ok(ensure!(!is_root(&member, &retired).await?))).await?;
+
+    let new = Start::new(&context, "new").secret()?.args(["--peers", &member.raft.to_string()]).spawn().await?;
+    until("it names the secret", async || {
+        let wait = new.api.status().await?["waiting_for"].to_string();
+        ensure!(wait.contains("a rotation has retired it") && wait.contains("`roo secret show`"), "{wait}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_stranger_and_another_cluster_are_told_of_once() -> Result<()> {
     let context = Context::new();
     let cluster = Cluster::start(&context, 3, &[]).await?;

@@ -154,7 +154,10 @@ pub async fn rolled_out(nodes: &[&Engine]) -> Result<()> {
     until("all tasks of Roo have the current spec", async || {
         let service = nodes[0].ask(http::Method::GET, &format!("/services/{ROO}"), None).await?.json()?;
         let tasks = nodes[0].ask(http::Method::GET, "/tasks", None).await?.json()?;
-        let secrets = |template: &Value| template["ContainerSpec"]["Secrets"].as_array().map_or(0, Vec::len);
+        let secrets = |template: &Value| -> BTreeSet<String> {
+            let secrets = template["ContainerSpec"]["Secrets"].as_array().into_iter().flatten();
+            secrets.map(|secret| secret["SecretName"].to_string()).collect()
+        };
         // A task lists each port for IPv4 and for IPv6.
         let ports = |ports: &Value| -> BTreeSet<String> {
             ports

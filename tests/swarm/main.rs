@@ -96,6 +96,7 @@ fn main() -> ExitCode {
             split::a_closed_port(fleet, deploy::Trust::Secret).await
         }),
         trial("no_second_cluster_after_a_move", 2, split::a_move),
+        trial("no_second_cluster_with_a_retired_secret", 2, split::a_retired_secret),
         trial("no_second_cluster_on_a_worker", 2, split::a_move_to_a_worker),
         trial("an_update_of_roo_loses_no_request", 3, failover::an_update_of_roo_loses_no_request),
         trial("forgotten_data_is_reported", 1, volumes::forgotten_data_is_reported),

@@ -5,6 +5,7 @@ use anyhow::{Result, ensure};
 use crate::deploy::{self, ROO, Trust};
 use crate::engine::Engine;
 use crate::fleet::{Fleet, step};
+use crate::guide;
 use crate::shell::run;
 use crate::support::wait::until;
 
@@ -68,6 +69,39 @@ pub async fn a_move_to_a_worker(fleet: &mut Fleet) -> Result<()> {
     deploy::label(first, &first.id().await?).await?;
     deploy::one_cluster_of(fleet).await?;
     ensure!(deploy::verb(worker, &["kv", "get", "mine"]).await? == "kept");
+    Ok(())
+}
+
+/// Needs two nodes. The operator finishes a rotation without replacing the Docker secret.
+pub async fn a_retired_secret(fleet: &mut Fleet) -> Result<()> {
+    let first = start_alone(fleet, Trust::Secret, 2).await?;
+    let second = fleet.node(2);
+    let retired = deploy::verb(first, &["token"]).await?;
+    deploy::verb(first, &["secret", "rotate", "--to", "/data/roo_secret_2"]).await?;
+    deploy::verb(first, &["secret", "finish"]).await?;
+    until("the old secret is refused", async || {
+        ensure!(deploy::verb(first, &["token", "ls", "--token", &retired]).await.is_err());
+        Ok(())
+    })
+    .await?;
+
+    step("a new machine gets the retired secret");
+    deploy::label(first, &second.id().await?).await?;
+    until("its task names the secret", async || {
+        let wait = deploy::status(second).await?["waiting_for"].to_string();
+        ensure!(wait.contains("a rotation has retired it") && !wait.contains("UDP 4789"), "{wait}");
+        Ok(())
+    })
+    .await?;
+
+    step("the secret in use is deployed under a new name");
+    let file = first.path("secret");
+    std::fs::write(&file, deploy::verb(first, &["secret", "show"]).await?)?;
+    first.docker(&["secret", "create", "roo_secret_2", &file.display().to_string()]).await?;
+    guide::does(first, "name: roo_secret_2").await?;
+    deploy::rolled_out(&[first, second]).await?;
+    deploy::one_cluster_of(fleet).await?;
+    ensure!(deploy::verb(second, &["kv", "get", "mine"]).await? == "kept");
     Ok(())
 }
 

@@ -58,6 +58,24 @@ impl Survey {
         self.size / 2 + 1
     }
 
+    /// The wait of a new node whose peers are up, but refuse its secret. Neither a firewall nor a smaller cluster is the fix then.
+    pub(crate) fn other_secret_wait(&self) -> Option<Wait> {
+        // If more nodes share this node's secret, the others have the wrong one.
+        let present = self.seen.len() + 1;
+        if self.other_secret.len() < present {
+            return None;
+        }
+        Some(Wait::new(
+            format!(
+                "the cluster's secret: this node's is wrong, or a rotation has retired it. With it, {present} of {} respond{}",
+                self.size,
+                self.describe_missing()
+            ),
+            "give this node the secret that `roo secret show` prints on a node of the cluster, and restart it. On Swarm, \
+             create a Docker secret with a new name for that: see \"Rotate the secret\" in docs/how-to/swarm.md",
+        ))
+    }
+
     /// Names the peers that did not answer, as the end of a sentence.
     fn describe_missing(&self) -> String {
         let mut text = String::new();
@@ -133,6 +151,9 @@ fn pristine(own: NodeId, survey: &Survey) -> Decision {
     let size = survey.size;
     let needed = if survey.is_size_given { survey.majority() } else { size };
     if present < needed {
+        if let Some(wait) = survey.other_secret_wait() {
+            return Decision::Wait(wait);
+        }
         let missing = survey.describe_missing();
         return Decision::Wait(Wait::new(
             format!("more nodes: {present} of {size} respond, {needed} are needed to bootstrap a cluster{missing}"),

@@ -209,7 +209,11 @@ impl Former {
         let Some(orchestrator) = self.orchestrator.as_ref().filter(|_| may_bootstrap) else { return decision };
         let addresses = survey.seen.values().filter_map(|seen| seen.address.parse::<SocketAddr>().ok());
         let responding: Vec<_> = addresses.map(|address| address.ip()).collect();
-        orchestrator.check_bootstrap(&responding).await.map_or_else(Decision::Wait, |()| decision)
+        let Err(wait) = orchestrator.check_bootstrap(&responding).await else { return decision };
+
+        // The orchestrator takes a node that refuses the secret for an unreachable one. Nodes that share a generated secret
+        // differ in it only until they have attested each other.
+        Decision::Wait(survey.other_secret_wait().filter(|_| !orchestrator.shares_secret()).unwrap_or(wait))
     }
 
     /// Where others may be.
