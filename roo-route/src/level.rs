@@ -11,6 +11,9 @@ pub const BASE_LEVEL: u8 = 8;
 /// Earlier releases take `*` for the name of an audience, and refuse every token.
 const ANY_AUDIENCE: NewField = NewField { name: "auth.jwt.audience: *", level: 9 };
 
+/// Earlier releases do not know this key type.
+const RSA_3072: NewField = NewField { name: "certificate_key: rsa3072", level: 10 };
+
 /// A field, or a value of a field, that needs more than [`BASE_LEVEL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewField {
@@ -28,7 +31,8 @@ impl Route {
 
     /// The field that needs the highest feature level.
     pub fn newest_field(&self) -> Option<NewField> {
-        newest_field(&self.tree(), self.settings())
+        let key = self.certificate_key.as_deref().filter(|keys| keys.contains("rsa3072")).map(|_| RSA_3072);
+        newest_field(&self.tree(), self.settings()).into_iter().chain(key).max_by_key(|field| field.level)
     }
 }
 

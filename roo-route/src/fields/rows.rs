@@ -136,7 +136,7 @@ fn tls() -> Vec<Field> {
             .with_flag("client-crl").with_one_of(&["client_tls.ca"]).confirm_loss("CRL", "the revocation list")
             .example(EXAMPLE_CRL).read_by(ca::revocation_lists),
         row("client_tls.optional", Flag, "also accept clients without a certificate").with_one_of(&["client_tls.ca"]),
-        row("certificate_key", Text, "[key type](certificates.md#key-types): `p256`, `p384`, `rsa2048`, or two, as in `p256+rsa2048`")
+        row("certificate_key", Text, "[key type](certificates.md#key-types): `p256`, `p384`, `rsa2048`, `rsa3072`, or two, as in `p256+rsa2048`")
             .if_unset("`--acme-key`").value("TYPES").of_origin(Handshake).on(HTTP_AND_TCP).example("p384"),
         row("certificate_issuer", Choice(&["internal", "acme"]), "[who signs](certificates.md#issuer) the host's certificate: `internal` or `acme`")
             .if_unset("by the name").value("ISSUER").of_origin(Handshake).on(HTTP_AND_TCP),
