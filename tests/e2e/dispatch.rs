@@ -133,7 +133,7 @@ async fn a_node_applies_latency_limits_and_dispatches_through_an_upgrade() -> Re
     std::fs::write(&file, r#"{"Perf":{"SoftReq":{"RTT":1500},"HardReq":{"RTT":60000}},"Bootstraps":[]}"#)?;
     let (file, register) = (file.display().to_string(), format!("shop={}", fast.address));
     let args = ["--dispatch", "127.0.0.1:0", "--configfile", &file, "--register", &register];
-    let mut node = Start::new(&context, "node").secret()?.args(args).under(["setsid".to_owned()]).spawn().await?;
+    let node = Start::new(&context, "node").secret()?.args(args).under(["setsid".to_owned()]).spawn().await?;
     let _group = Group(node.process.id().context("it runs")?);
     node.ready().await?;
     let dispatch = listener(&node.process).await?;

@@ -65,7 +65,7 @@ async fn redis_and_dns_are_served_across_an_upgrade() -> Result<()> {
     let (tcp, dns_route, dns, log) = (free_address()?, free_address()?, free_address()?, context.path("access.log"));
     let arguments = ["--dns-listen", &dns.to_string(), "--access-log", &log.display().to_string()].map(str::to_owned);
     let start = Start::new(&context, "node").args(arguments.iter().map(String::as_str)).secret()?;
-    let mut node = start.args(["--access-log-mask", "8,48"]).under(["setsid".to_owned()]).spawn().await?;
+    let node = start.args(["--access-log-mask", "8,48"]).under(["setsid".to_owned()]).spawn().await?;
     let _group = Group(node.process.id().context("it runs")?);
     node.ready().await?;
 

@@ -468,10 +468,12 @@ async fn a_stop_behind_an_upgrade_drains_as_any_other() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_upgrade_without_a_quorum_succeeds_and_says_so() -> Result<()> {
+async fn an_upgrade_without_a_quorum_says_so_and_its_process_can_restart_itself() -> Result<()> {
     let context = Context::new();
     let starts = Cluster::plan(&context, 2, &[])?;
-    let mut nodes = [starts[0].spawn().await?, starts[1].spawn().await?];
+    let config = context.path("roo.json");
+    std::fs::write(&config, "{}")?;
+    let mut nodes = [starts[0].clone().environment("ROO_CONFIG", &config).spawn().await?, starts[1].spawn().await?];
     formed(&nodes).await?;
     ok(&nodes[0], &["kv", "put", "a", "1"]).await?;
     nodes[1].process.kill().await?;
@@ -480,7 +482,14 @@ async fn an_upgrade_without_a_quorum_succeeds_and_says_so() -> Result<()> {
     let said = text(&upgraded);
     ensure!(upgraded.status.success() && said.contains("serves as version"), "{said}");
     ensure!(said.contains("the node is not ready") && said.contains("leader"), "{said}");
-    Ok(())
+
+    // After a rescue, a node restarts by itself. It keeps its settings, and its supervisor.
+    std::fs::write(&config, "no JSON")?;
+    ok(&nodes[0], &["rescue", "--yes"]).await?;
+    nodes[0].ready().await?;
+    ok(&nodes[0], &["kv", "put", "a", "2"]).await?;
+    nodes[0].process.kill().await?;
+    until("it has ended with its supervisor", async || Ok(ensure!(nodes[0].api.status().await.is_err()))).await
 }
 
 #[tokio::test]

@@ -135,7 +135,7 @@ async fn chromium_switches_to_http3_after_alt_svc() -> Result<()> {
 #[tokio::test]
 async fn an_upgrade_finishes_open_requests_and_refuses_no_connection() -> Result<()> {
     let context = Context::new();
-    let mut site = Site::start(Start::new(&context, "node").secret()?.under(["setsid".to_owned()])).await?;
+    let site = Site::start(Start::new(&context, "node").secret()?.under(["setsid".to_owned()])).await?;
     let _group = Group(site.node.process.id().context("it runs")?);
     let client = site.connect().await?;
     let mut upload = client.open(&[request("POST", HOST, "/echo", &[]), frame(DATA, "before ")].concat()).await;

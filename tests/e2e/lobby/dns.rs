@@ -169,7 +169,7 @@ async fn an_upgrade_loses_no_query_and_sends_no_goodbye() -> Result<()> {
     let mut old = OldDaemon::connect(&nats).await?;
     let arguments = ["--dns-listen", "127.0.0.1:0", "--hostname", "web", "--nats-url", &nats.url()];
     let start = Start::new(&context, "node").secret()?.args(arguments).under(["setsid".to_owned()]);
-    let mut node = start.spawn().await?;
+    let node = start.spawn().await?;
     let _group = Group(node.process.id().context("it runs")?);
     node.ready().await?;
     let dns = listener(&node.process).await?;

@@ -13,6 +13,7 @@ use super::{Upgradable, with_websocket};
 use crate::support::cli::ok;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
+use crate::support::process::has_drained;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
@@ -137,11 +138,31 @@ async fn a_signal_to_all_processes_counts_once() -> Result<()> {
     Ok(())
 }
 
-/// The memory that is not shared with the binary's file.
-fn own_kibibytes(process: u32) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
-    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("it has ended")?;
-    Ok(value.trim_end_matches("kB").trim().parse()?)
+/// The supervisor may hold 3 MiB of its own. Most of that is the binary's relocated data, of which a debug build has 7 MiB. So
+/// only an optimised binary is held to the sum.
+fn is_small(process: u32) -> Result<()> {
+    let binary = std::fs::read_link(format!("/proc/{process}/exe"))?;
+    let mut total_kib = 0;
+    let mut relocated_kib = 0;
+    let mut is_of_binary = false;
+    for line in std::fs::read_to_string(format!("/proc/{process}/smaps"))?.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["Anonymous:", kib, _] => {
+                total_kib += kib.parse::<u64>()?;
+                relocated_kib += if is_of_binary { kib.parse()? } else { 0 };
+            }
+            [range, ..] if !range.ends_with(':') => is_of_binary = line.ends_with(&*binary.to_string_lossy()),
+            _ => {}
+        }
+    }
+
+    let is_optimised = binary.metadata()?.len() < 100_000_000;
+    ensure!(
+        relocated_kib > 0 && total_kib - relocated_kib <= 1 << 10,
+        "{total_kib} KiB, {relocated_kib} of them relocated"
+    );
+    ensure!(!is_optimised || total_kib <= 3 << 10, "{total_kib} KiB");
+    Ok(())
 }
 
 fn only_child(process: u32) -> Result<u32> {
@@ -159,7 +180,8 @@ async fn hands_over_in_a_container(init: &[&str]) -> Result<()> {
     let first = if init.is_empty() { pid_1 } else { only_child(pid_1)? };
 
     ok(&node, &["upgrade"]).await?;
-    until("the first process is small", async || Ok(ensure!(own_kibibytes(first)? <= 3 << 10))).await?;
+    has_drained(first).await?;
+    is_small(first)?;
 
     let before = node.api.status().await?["process"].take();
     until("the signal has caused a handover", async || {

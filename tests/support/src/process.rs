@@ -19,6 +19,17 @@ pub fn python() -> PathBuf {
     std::env::home_dir().unwrap_or_default().join(".cache/roo/tools/python/bin/python")
 }
 
+/// Waits until a node's first process has drained after a handover, and only supervises.
+pub async fn has_drained(first: u32) -> Result<()> {
+    super::wait::until("the first process has drained", async || {
+        let read = |file: &str| std::fs::read_to_string(format!("/proc/{first}/{file}"));
+        anyhow::ensure!(read("environ")?.contains("SUPERVISED_BY_ROO="), "it has not executed the binary again");
+        anyhow::ensure!(read("comm")? != "exe\n", "the binary is still being loaded");
+        Ok(())
+    })
+    .await
+}
+
 /// A running program with its output in a file.
 pub struct Process {
     child: Child,
@@ -67,14 +78,9 @@ impl Process {
         Ok(())
     }
 
-    /// Waits until a node's first process has drained after a handover. It then only supervises, with a single thread.
+    /// See [`has_drained`].
     pub async fn has_drained(&self) -> Result<()> {
-        let threads = format!("/proc/{}/task", self.id().context("the process has ended")?);
-        let has_drained = super::wait::until("the first process has drained", async || {
-            anyhow::ensure!(std::fs::read_dir(&threads)?.count() == 1, "it has several threads");
-            Ok(())
-        });
-        has_drained.await.with_context(|| self.output())
+        has_drained(self.id().context("the process has ended")?).await.with_context(|| self.output())
     }
 
     /// Waits until it ends by itself.
