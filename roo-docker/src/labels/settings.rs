@@ -155,7 +155,7 @@ fn parse_json(field: &Field, text: &str) -> Result<SettingValue, Fault> {
 
 /// Detects the damage that variable interpolation does to hashes. The receiver checks their format.
 fn parse_users(text: &str) -> Result<Vec<String>, Fault> {
-    let users = split(text);
+    let users: Vec<String> = roo_route::policy::password_entries(text).map(str::to_owned).collect();
     for (entry, user) in (1..).zip(&users) {
         match user.split_once(':') {
             Some((_, hash)) if hash.contains("$$") => return Err(Fault::DoubledDollar { entry }),

@@ -102,8 +102,7 @@ impl State<'_> {
         let file =
             self.get("auth_basic_user_file").ok_or_else(|| realm.fault("has no users; add `auth_basic_user_file`"))?;
         let (text, mut seen) = (self.read(file)?, BTreeSet::new());
-        let entries =
-            text.lines().map(str::trim).filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(':'));
+        let entries = roo_route::policy::password_lines(&text).filter_map(|line| line.split_once(':'));
         let users = entries.filter(|(user, _)| seen.insert(*user));
         let users: Vec<_> =
             users.map(|(user, rest)| format!("{user}:{}", rest.split(':').next().unwrap_or(rest))).collect();

@@ -4,6 +4,8 @@ mod hash;
 
 use std::collections::HashSet;
 
+use serde_json::Value;
+
 use super::Secret;
 use crate::Defaulted;
 use crate::input::{Input, Result};
@@ -42,13 +44,51 @@ impl View for BasicUser {
     }
 }
 
+/// The lines of an `htpasswd` file that name a user. A line that starts with `#` is a comment.
+pub fn password_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(trimmed).filter(|line| !line.is_empty() && !is_comment(line))
+}
+
+/// As [`password_lines`], for a text that may also separate users by commas, such as a label.
+pub fn password_entries(text: &str) -> impl Iterator<Item = &str> {
+    password_lines(text).flat_map(|line| line.split(',')).flat_map(password_lines)
+}
+
+fn is_comment(entry: &str) -> bool {
+    entry.starts_with('#')
+}
+
 pub(crate) fn read_users(input: &Input<'_>) -> Result<Parsed> {
-    let users = input.words(user)?;
+    let users = match input.value {
+        // A file whose users are all commented out admits nobody. An empty text is more likely an unset variable.
+        Value::String(text) if text.contains('#') => {
+            let entries = password_entries(text);
+            let words = entries.flat_map(|entry| entry.split_whitespace().take_while(|word| !is_comment(word)));
+            users_in(input, words)?
+        }
+        _ => input.words(users_of_item)?.concat(),
+    };
+
     let mut names = HashSet::new();
     if let Some(user) = users.iter().find(|user| !names.insert(&user.name)) {
         return Err(input.fault(format!("lists the user {:?} twice: keep one entry", shortened(&user.name))));
     }
     Ok(users.write())
+}
+
+/// An item of a list may be a whole file, as in `["${file:staff.htpasswd}"]`.
+fn users_of_item(item: &Input<'_>) -> Result<Vec<BasicUser>> {
+    match item.value.as_str() {
+        Some(text) if !trimmed(text).is_empty() => {
+            password_lines(text).map(|line| user(&Input { value: &line.into(), ..item.clone() })).collect()
+        }
+        _ => Ok(vec![user(item)?]),
+    }
+}
+
+fn users_in<'t>(input: &Input<'_>, entries: impl Iterator<Item = &'t str>) -> Result<Vec<BasicUser>> {
+    let list: Value = entries.collect();
+    Input { value: &list, ..input.clone() }.words(user)
 }
 
 fn user(input: &Input<'_>) -> Result<BasicUser> {

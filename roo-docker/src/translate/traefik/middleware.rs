@@ -160,7 +160,8 @@ fn basic_auth(options: &mut Options<'_>, effects: &mut Effects) -> bool {
     if options.flag("removeheader") == Some(true) {
         effects.append("headers.request.remove", "Authorization");
     }
-    set_once(effects, "auth.basic", &options.list("users").join(","))
+    let users = options.list("users").into_iter().flat_map(roo_route::policy::password_entries);
+    set_once(effects, "auth.basic", &Vec::from_iter(users).join(","))
 }
 
 fn forward_auth(options: &mut Options<'_>, effects: &mut Effects) -> bool {

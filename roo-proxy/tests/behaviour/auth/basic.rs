@@ -121,3 +121,28 @@ fn an_unusable_entry_is_refused_without_showing_it() {
         assert!(error.contains("auth.basic") && error.contains(expected) && !error.contains("hunter2"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_user_who_is_commented_out_cannot_log_in() {
+    let (bench, upstream) = (Bench::start(), Upstream::echo("shop").await);
+    let bob = ANN.replace("ann", "bob");
+    for users in [
+        json!(format!("{ANN}\n#{bob}\n")),
+        json!(format!("\u{feff}# Office\r\n  # {bob}\r\n{ANN}")),
+        json!(format!("# left in May, {bob}\n{ANN}")),
+        json!(format!("{ANN},#{bob}")),
+        json!(format!("{ANN} # {bob}")),
+        json!([format!("#{bob}"), ANN]),
+        json!([format!("# Office\n{ANN}\n#{bob}")]),
+    ] {
+        protect(&bench, &upstream, json!({"auth": {"basic": users}}));
+        for (user, expected) in [("ann", 200), ("#bob", 401), ("bob", 401)] {
+            assert_eq!(status(&log_in(&bench, user, "secret").await), expected, "{user} in {users}");
+        }
+    }
+
+    for users in [json!(format!("#{bob}")), json!([format!("#{bob}")])] {
+        protect(&bench, &upstream, json!({"auth": {"basic": users}}));
+        assert_eq!(status(&log_in(&bench, "#bob", "secret").await), 401, "{users}");
+    }
+}

@@ -87,7 +87,8 @@ fn read_users_files(value: &mut Value) {
         else {
             continue;
         };
-        let mut users: Vec<Value> = code_lines(&text::decode_lossy(&bytes)).map(Value::from).collect();
+        let mut users: Vec<Value> =
+            roo_route::policy::password_lines(&text::decode_lossy(&bytes)).map(Value::from).collect();
         match options.remove(&list) {
             Some(Value::Array(listed)) => users.extend(listed),
             other => users.extend(other),

@@ -95,8 +95,7 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
 /// The entries of an htpasswd file. One without any is refused: the route would be open.
 fn htpasswd(path: &Path) -> Result<Vec<String>, Failure> {
     let text = read(path)?;
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let entries: Vec<String> = lines.map(str::to_owned).collect();
+    let entries: Vec<String> = roo_route::policy::password_lines(&text).map(str::to_owned).collect();
     if entries.is_empty() {
         return Err(Failure::Usage(format!("{} has no users; add one with `htpasswd -B FILE USER`", path.display())));
     }
@@ -107,6 +106,9 @@ fn htpasswd(path: &Path) -> Result<Vec<String>, Failure> {
 pub(super) fn with_password(user: &str) -> Result<String, Failure> {
     if user.is_empty() || user.contains(':') {
         return Err(Failure::Usage("--basic-auth-user takes a user name, without a colon or a password".to_owned()));
+    }
+    if roo_route::policy::password_lines(user).next().is_none() {
+        return Err(Failure::Usage(format!("the user name {user:?} would be read as a comment; choose another name")));
     }
     let password = if io::stdin().is_terminal() { prompt(user)? } else { read(Path::new("-"))? };
     let password = password.strip_suffix('\n').unwrap_or(&password);
