@@ -362,9 +362,25 @@ fn an_unsupported_proxy_is_warned_about_without_its_password() {
 
 #[test]
 fn unknown_names_in_the_environment_are_warned_about() {
-    let config = resolve(&[], &[("ROO_ACME_EMIAL", "a@b"), ("ROO_LOG", "debug")], &[]).expect("valid");
+    let config = resolve(&[], &[("ROO_ACME_CONTACT", "a@b"), ("ROO_LOG", "debug")], &[]).expect("valid");
     assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
-    assert!(config.warnings[0].contains("ROO_ACME_EMAIL"), "{:?}", config.warnings);
+    assert!(config.warnings[0].contains("ROO_ACME_CONTACT"), "{:?}", config.warnings);
+}
+
+#[test]
+fn a_variable_with_one_typing_mistake_is_refused_unless_its_setting_is_set() {
+    for (name, meant) in
+        [("ROO_BAKUP_DIR", "ROO_BACKUP_DIR"), ("ROO_ACME_EMIAL", "ROO_ACME_EMAIL"), ("ROO_SECRETS", "ROO_SECRET")]
+    {
+        let mistakes = resolve(&[], &[(name, "a")], &[]).expect_err("a mistake").to_string();
+        assert!(mistakes.contains(&format!("{name}; rename it to {meant}")), "{mistakes}");
+    }
+
+    for name in ["ROO_APP", "ROO_SECRET2", "ROO_SERVICE_HOST"] {
+        assert!(resolve(&[], &[(name, "a")], &[]).is_ok(), "{name}");
+    }
+    assert!(resolve(&[], &[("ROO_BAKUP_DIR", "")], &[]).is_ok());
+    assert!(resolve(&[("backup-dir", "/a")], &[("ROO_BAKUP_DIR", "/b")], &[]).is_ok());
 }
 
 #[test]

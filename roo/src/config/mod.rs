@@ -236,6 +236,7 @@ impl Config {
         if config.secret.is_none() && config.token.is_none() {
             reader.mistakes.extend(file.as_ref().and_then(ConfigFile::misspelled_credential));
         }
+        reader.mistakes.extend(warnings::misspelled_variables(&reader.sources));
         if reader.mistakes.is_empty() { Ok(config) } else { Err(Mistakes(reader.mistakes)) }
     }
 

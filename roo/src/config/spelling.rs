@@ -8,6 +8,9 @@ use std::sync::LazyLock;
 use super::setting::{SETTINGS, Setting};
 use crate::input::nearest;
 
+/// Including `roo`.
+const TYPO_LETTERS_MIN: usize = 9;
+
 /// What a name stands for.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Meaning {
@@ -31,6 +34,14 @@ pub(super) fn suggestion(name: &str, known: impl Iterator<Item = String>) -> Opt
 fn is_close(name: &str, known: &str) -> bool {
     let [name, known] = [name, known].map(|it| fold(it).trim_start_matches("roo").to_owned());
     known.contains(&name) || name.contains(&known) || strsim::osa_distance(&name, &known) <= known.len() / 3
+}
+
+/// Whether one letter of `known` is missing, added, changed or swapped. Short names, such as `ROO_APP` and `ROO_API`, are that
+/// close by chance. A further digit, as in `ROO_SECRET2`, is on purpose.
+pub(super) fn is_typo_of(name: &str, known: &str) -> bool {
+    let is_numbered = name.ends_with(|last: char| last.is_ascii_digit());
+    let [name, known] = [name, known].map(fold);
+    known.len() >= TYPO_LETTERS_MIN && !is_numbered && strsim::osa_distance(&name, &known) == 1
 }
 
 /// `name` in lower case and without punctuation.

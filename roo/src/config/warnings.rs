@@ -2,7 +2,7 @@
 
 use super::setting::{SETTINGS, Setting, by_name};
 use super::source::{Origin, Sources, Written, unquoted};
-use super::spelling::{meaning, suggestion};
+use super::spelling::{is_typo_of, meaning, suggestion};
 use crate::input::{boolean, printable};
 
 /// Names that start with `ROO_` and belong to subcommands or the stack file, not to the daemon.
@@ -45,20 +45,39 @@ pub(super) fn collect(sources: &Sources<'_>) -> Vec<String> {
     warnings
 }
 
-fn unknown_variables(sources: &Sources<'_>) -> Vec<String> {
-    let known = || {
-        let file = |setting: &Setting| setting.secret.then(|| format!("{}_FILE", setting.env()));
-        SETTINGS.iter().flat_map(move |setting| std::iter::once(setting.env()).chain(file(setting)))
-    };
+/// The errors for variables that are one typing mistake away from a setting which is not set. With `ROO_BAKUP_DIR`, a node
+/// would make no backups.
+pub(super) fn misspelled_variables(sources: &Sources<'_>) -> Vec<String> {
+    let is_set = |name: &str| sources.surroundings.env(name).is_some_and(|text| !text.trim().is_empty());
+    let is_unset = |name: &String| meaning(name).is_some_and(|it| matches!(sources.written(it.setting), Ok(None)));
+
+    let names = unknown_names(sources).into_iter().filter(|name| is_set(name));
+    let errors = names.filter_map(|name| {
+        let meant = known_names().filter(|known| is_typo_of(&name, known)).find(is_unset)?;
+        Some(format!("unknown environment variable {}; rename it to {meant}, or remove it", printable(&name)))
+    });
+    errors.collect()
+}
+
+fn known_names() -> impl Iterator<Item = String> {
+    let file = |setting: &Setting| setting.secret.then(|| format!("{}_FILE", setting.env()));
+    SETTINGS.iter().flat_map(move |setting| std::iter::once(setting.env()).chain(file(setting)))
+}
+
+fn unknown_names(sources: &Sources<'_>) -> Vec<String> {
     let mut names = sources.surroundings.roo_names();
     names.retain(|name| !OTHER_NAMES.contains(&name.as_str()) && meaning(name).is_none());
     names.sort();
+    names
+}
+
+fn unknown_variables(sources: &Sources<'_>) -> Vec<String> {
     let warning = |name: String| {
-        let similar = suggestion(&name, known());
+        let similar = suggestion(&name, known_names());
         let hint = similar.map(|known| format!("; did you mean {known}?")).unwrap_or_default();
         format!("ignoring unknown environment variable {}{hint}", printable(&name))
     };
-    names.into_iter().map(warning).collect()
+    unknown_names(sources).into_iter().map(warning).collect()
 }
 
 fn overridden_variables(sources: &Sources<'_>, setting: &Setting) -> Vec<String> {
