@@ -9,7 +9,7 @@ sudo=
 # debian_packages TASK: on each line, a package that the task needs and a program or file of it.
 debian_packages() {
   case $1 in
-    core) printf '%s\n' 'pebble pebble' 'knot knotd' 'knot-dnsutils knsupdate' 'iproute2 ip' 'apache2-utils htpasswd' 'php-fpm php-fpm' 'openssl openssl' ;;
+    core) printf '%s\n' 'pebble pebble' 'knot knotd' 'knot-dnsutils knsupdate' 'iproute2 ip' 'apache2-utils htpasswd' 'apache2-bin apache2' 'php-fpm php-fpm' 'openssl openssl' ;;
     test) debian_packages core && printf '%s\n' 'curl curl' 'caddy caddy' 'golang-go go' 'tinyproxy-bin tinyproxy' \
       'keepalived keepalived' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'nginx-light nginx' 'varnish varnishd' 'goaccess goaccess' 'jq jq' \

@@ -125,8 +125,8 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool) -> Vec<&'
         ),
         (files || php, "a path with `..`, `\\` or `%2F` names no file or script, and gets the fallback or an error"),
         (files, "text files get `Vary: Accept-Encoding`, and `charset=utf-8` unless `files.types` has another"),
-        (files, "a file with `.php` in its name gets 404 if it may be source code"),
-        (php && files, "only routes with PHP answer 404 below an `.htaccess` file that denies all"),
+        (files, "a file with `.php` in its name, or that starts with `<?php`, gets 404 if it may be source code"),
+        (files, "a file gets 404 if an `.htaccess` file denies it to strangers, or if it is a link to a dot file"),
         (
             php && files,
             "Roo chooses between files and scripts in its own order, so `/a.php/b` may run `a.php`; `files.lookup` changes it",

@@ -6,7 +6,6 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use roo_route::files::path::is_script_source;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use tokio::sync::Semaphore;
@@ -90,30 +89,72 @@ pub(crate) fn open_directory(roots: &[PathBuf], directory: &Path, resolve: Resol
     })
 }
 
-/// Opens a path of a route with `files.follow_links`. It fails with `EXDEV` if a link leads out of `roots` or to a hidden name,
-/// from a script to another file, or from another file to PHP source.
-pub(crate) fn open_following(
-    roots: &[PathBuf],
-    directory: &OwnedFd,
-    (path, is_script): (&Path, bool),
-    flags: OFlags,
-    resolve: ResolveFlags,
-) -> Result<OwnedFd, Errno> {
-    let without_links = resolve | ResolveFlags::NO_SYMLINKS;
-    match open(directory, path, flags, without_links | BENEATH) {
-        Err(Errno::LOOP) => {}
-        opened => return opened,
+/// Where a path with a link leads.
+#[derive(Clone)]
+pub(crate) struct LinkTarget {
+    /// The names that may be hidden: those below the route's directory, or below what the target has in common with it. The
+    /// names of a directory in `--file-roots` are left out too.
+    pub(crate) names: String,
+    /// The path below the route's directory, if it is there.
+    pub(crate) in_directory: Option<String>,
+}
+
+impl LinkTarget {
+    /// The target of an entry of the directory at this target.
+    pub(crate) fn join(&self, name: &str) -> LinkTarget {
+        let join = |path: &str| if path.is_empty() { name.to_owned() } else { [path, "/", name].concat() };
+        LinkTarget { names: join(&self.names), in_directory: self.in_directory.as_deref().map(join) }
     }
-    let real = real_path(open(directory, path, OFlags::PATH, resolve | ResolveFlags::NO_MAGICLINKS)?)?;
-    let in_common = real_path(directory)?.iter().zip(&real).take_while(|(own, name)| own == name).count();
-    let mut names =
-        real.iter().skip(root_depth(roots, &real, resolve)?.max(in_common)).map(|name| name.to_string_lossy());
-    // The files of a Kubernetes volume are links into a directory whose name starts with two dots.
-    let is_hidden = names.any(|name| name.starts_with('.') && !name.starts_with("..") && name != ".well-known");
-    if is_hidden || is_script != is_script_source(&real.to_string_lossy()) {
-        return Err(Errno::XDEV);
+}
+
+/// A route's open directory.
+pub(crate) struct OpenDirectory<'a> {
+    pub(crate) opened: &'a OwnedFd,
+    pub(crate) path: &'a Path,
+    pub(crate) roots: &'a [PathBuf],
+    /// Whether a link may be absolute, and lead anywhere in `roots`.
+    pub(crate) follows_links: bool,
+}
+
+impl OpenDirectory<'_> {
+    /// Opens a path below it, and says where the path's links lead, if it has any. It fails with `EXDEV` for a link that is
+    /// not followed.
+    pub(crate) fn open(
+        &self,
+        path: &Path,
+        flags: OFlags,
+        resolve: ResolveFlags,
+    ) -> Result<(OwnedFd, Option<LinkTarget>), Errno> {
+        let without_links = resolve | ResolveFlags::NO_SYMLINKS;
+        match open(self.opened, path, flags, without_links | BENEATH) {
+            Err(Errno::LOOP) => {}
+            opened => return Ok((opened?, None)),
+        }
+
+        let limits = if self.follows_links { ResolveFlags::NO_MAGICLINKS } else { BENEATH };
+        let real = self.real_path(&open(self.opened, path, OFlags::PATH, resolve | limits)?, path, resolve)?;
+        let own = self.real_path(self.opened, Path::new(""), resolve)?;
+        let in_directory = real.strip_prefix(&own).ok();
+
+        let in_common = own.iter().zip(&real).take_while(|(own, name)| own == name).count();
+        let (file, root_depth) = match (in_directory, root_depth(self.roots, &real, resolve)) {
+            // The link may have changed, so the path that is judged is the one that is opened.
+            (Some(inner), depth) => (open(self.opened, inner, flags, without_links | BENEATH)?, depth.unwrap_or(0)),
+            (None, Ok(depth)) if self.follows_links => (open(CWD, &real, flags, without_links)?, depth),
+            (None, _) => return Err(Errno::XDEV),
+        };
+
+        let names = PathBuf::from_iter(real.iter().skip(root_depth.max(in_common))).display().to_string();
+        Ok((file, Some(LinkTarget { names, in_directory: in_directory.map(|inner| inner.display().to_string()) })))
     }
-    open(CWD, &real, flags, without_links)
+
+    /// `file` was opened by `path`, which is only needed without `/proc`.
+    fn real_path(&self, file: &OwnedFd, path: &Path, resolve: ResolveFlags) -> Result<PathBuf, Errno> {
+        real_path(file).or_else(|errno| match resolve.contains(ResolveFlags::CACHED) {
+            true => Err(Errno::AGAIN),
+            false => self.path.join(path).canonicalize().map_err(|_| errno),
+        })
+    }
 }
 
 /// The path of an open file, without links. It does not block.

@@ -9,6 +9,7 @@ use crate::input::{self, Input};
 use crate::parsed::Parsed;
 
 /// `files.types`: paths with their first slash, then extensions with their dot, the longest first.
+#[derive(Default)]
 pub struct MediaTypes(Vec<(String, HeaderValue)>);
 
 impl MediaTypes {
@@ -54,6 +55,7 @@ pub struct MediaType {
 }
 
 const HTML: &str = "text/html; charset=utf-8";
+const UNKNOWN: &str = "application/octet-stream";
 
 impl MediaType {
     /// By the name of the file.
@@ -74,6 +76,11 @@ impl MediaType {
     /// Whether it is an image, audio, video, a font or a PDF.
     pub fn is_media(self) -> bool {
         ["image/", "audio/", "video/", "font/", "application/pdf"].iter().any(|start| self.name.starts_with(start))
+    }
+
+    /// Whether it is media, an archive or another known type that is no text.
+    pub fn is_binary(self) -> bool {
+        self.is_media() || self.name == "application/wasm" || !self.is_compressible && self.name != UNKNOWN
     }
 
     /// Whether it is a script, a style or a font.
@@ -177,6 +184,6 @@ fn binary(extension: &str) -> &'static str {
         "odt" => "application/vnd.oasis.opendocument.text",
         "ods" => "application/vnd.oasis.opendocument.spreadsheet",
         "odp" => "application/vnd.oasis.opendocument.presentation",
-        _ => "application/octet-stream",
+        _ => UNKNOWN,
     }
 }

@@ -42,6 +42,12 @@ pub fn is_served(path: &str) -> bool {
     path.len() <= PATH_BYTES_MAX && path.split('/').all(is_name)
 }
 
+/// Whether the target of a link has a hidden name. The files of a Kubernetes volume are links into a directory whose name
+/// starts with two dots, which does not count.
+pub fn is_hidden_target(real_path: &str) -> bool {
+    real_path.split('/').any(|name| name.starts_with('.') && !name.starts_with("..") && name != ".well-known")
+}
+
 /// The path of a request, decoded once and without its first slash. That of a directory is empty or ends with a slash.
 ///
 /// `None` unless it [is served](is_served). Nothing is normalized, so percent-encoding is the only way to spell a path differently.

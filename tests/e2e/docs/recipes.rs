@@ -147,7 +147,7 @@ fn write_applications(files: &Path) -> Result<()> {
     for path in paths.split(' ') {
         let file = files.join("shop").join(path);
         std::fs::create_dir_all(file.parent().context(path)?)?;
-        std::fs::write(file, if path.ends_with(".php") { script } else { "static" })?;
+        std::fs::write(file, if path.ends_with(".php") || path.ends_with(".inc") { script } else { "static" })?;
     }
     std::os::unix::fs::symlink(files.join("shop/storage/app/public"), files.join("shop/public/storage"))?;
     Ok(std::os::unix::fs::symlink("shop", files.join("html"))?)
@@ -273,7 +273,8 @@ impl Client<'_> {
             "WordPress" => {
                 expect(&self.get("/first-post/", &[]).await?, 200, "/html/index.php")?;
                 expect(&self.get("/wp-admin/", &[]).await?, 200, "/html/wp-admin/index.php")?;
-                for path in ["/apps/a/b.inc", "/composer.json", "/wp-admin/includes/a.php"] {
+                expect(&self.get("/apps/a/b.inc", &[]).await?, 200, "/html/index.php")?;
+                for path in ["/composer.json", "/wp-admin/includes/a.php"] {
                     expect(&self.get(path, &[]).await?, 404, "")?;
                 }
                 expect(&self.get("/wp-content/uploads/a.php", &[]).await?, 200, "/html/index.php")
@@ -292,9 +293,8 @@ impl Client<'_> {
                 expect(&self.get("/apps/richdocumentscode/proxy.php", &[]).await?, 200, "/proxy.php")?;
                 expect(&self.get("/remote.php/dav/a.inc", &[]).await?, 200, "/remote.php /dav/a.inc")?;
                 expect(&self.get("/.well-known/webfinger", &[]).await?, 200, "/html/index.php")?;
-                for path in
-                    ["/console.php", "/apps/a/b.inc", "/composer.json", "/core/shipped.json", "/db_structure.xml"]
-                {
+                expect(&self.get("/apps/a/b.inc", &[]).await?, 200, "/html/index.php")?;
+                for path in ["/console.php", "/composer.json", "/core/shipped.json", "/db_structure.xml"] {
                     expect(&self.get(path, &[]).await?, 404, "")?;
                 }
                 expect(&self.get("/%64ata/a.txt", &[]).await?, 404, "")

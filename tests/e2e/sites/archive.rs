@@ -63,3 +63,33 @@ async fn an_archive_gives_the_same_site_as_its_directory_and_cannot_leave_it() -
     roo(&node, "route add docs.test:http site:docs", 0, &[]).await?;
     expect(&node, "/latest/", 200, "home").await.map(drop)
 }
+
+#[tokio::test]
+async fn neither_a_directory_nor_its_archive_publishes_what_a_route_would_withhold() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let files: [(&str, &[u8]); 7] = [
+        ("index.html", b"home"),
+        ("db.inc", b"<?php $password;"),
+        ("config.php", b"secret"),
+        (".git/config", b"secret"),
+        ("v2/data/.htaccess", b"Require all denied\n<Files *.css>\nRequire all granted\n</Files>"),
+        ("v2/data/orders.csv", b"secret"),
+        ("v2/data/a.css", b"style"),
+    ];
+    let www = directory(&context, "www", &files)?;
+    publish(&node, &www, "ln -s v2 latest; tar -cf - .", 0, "left out 2 files").await?;
+    roo(&node, &format!("site publish docs {www}"), 0, &["is unchanged", "remove the .htaccess file"]).await?;
+
+    roo(&node, "route add docs.test:http site:docs", 0, &[]).await?;
+    expect(&node, "/latest/data/a.css", 200, "style").await?;
+    for path in ["/v2/data/orders.csv", "/latest/data/orders.csv", "/db.inc"] {
+        expect(&node, path, 404, "").await?;
+    }
+
+    for target in [".git", ".git/config", "config.php"] {
+        publish(&node, &www, &format!("ln -sfn {target} link; tar -cf - ."), 1, "copy what it points to").await?;
+        roo(&node, &format!("site publish docs {www}"), 1, &["copy what it points to"]).await?;
+    }
+    Ok(())
+}

@@ -328,3 +328,18 @@ async fn without_the_field_the_header_passes_and_its_cached_response_is_not_used
     shop.route(json!({ "cache": true }));
     assert_eq!(outcome(&shop.server.get(DOWNLOAD, &cacheable).await), (200, "0123456789"));
 }
+
+#[tokio::test]
+async fn a_missing_download_gets_no_lifetime() {
+    let shop = Shop::start(json!({ "headers": { "response": { "set": { "cache-control": "max-age=600" } } } })).await;
+    let missing = shop.server.get("/get?/protected/late.pdf", &[]).await;
+    assert_eq!((missing.status, missing.header("cache-control")), (404, Some("no-store")));
+    assert_eq!(shop.server.get("/page", &[]).await.header("cache-control"), Some("max-age=600"));
+}
+
+#[tokio::test]
+async fn the_application_may_name_a_file_that_htaccess_denies() {
+    let shop = Shop::start(json!({})).await;
+    shop.server.write("private/.htaccess", b"deny from all");
+    shop.assert_outcomes(&[(DOWNLOAD, (200, "0123456789"))]).await;
+}

@@ -3,6 +3,7 @@
 mod accel_redirect;
 mod cached;
 mod documents;
+mod htaccess;
 mod listing;
 mod paths;
 mod policies;
@@ -10,6 +11,7 @@ mod serving;
 mod settings;
 mod streaming;
 mod variants;
+mod withheld;
 
 use std::path::{Path, PathBuf};
 
@@ -89,12 +91,12 @@ impl Server {
         ["site:docs".to_owned(), self.on_disk()]
     }
 
-    /// Sets rules of [`HOST`] by their paths, for both schemes. A rule without `to` gets `source`.
+    /// Sets rules of [`HOST`] by their paths, for both schemes. A rule without `to` or `respond` gets `source`.
     fn rules(&self, source: &str, rules: &[(&str, Value)]) {
         let mut all = Vec::new();
         for (path, document) in rules {
             let mut document = document.clone();
-            if document.get("to").is_none() {
+            if document.get("to").or(document.get("respond")).is_none() {
                 document["to"] = source.into();
             }
             all.extend(["http", "https"].map(|scheme| (format!("{HOST}:{scheme}{path}"), document.to_string())));

@@ -54,7 +54,8 @@ impl Php {
         // For the certificate.
         bench.routes(&[("shop.test:https", r#"{"respond": "-"}"#)]);
         let php = Php { bench, fpm, root };
-        files.iter().for_each(|path| php.write(path, ECHO));
+        // Roo sends no page that starts as PHP does.
+        files.iter().for_each(|path| php.write(path, if path.contains(".html") { "page" } else { ECHO }));
         php.route(json!({}));
         php
     }

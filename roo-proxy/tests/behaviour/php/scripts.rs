@@ -249,7 +249,7 @@ async fn a_directory_that_htaccess_denies_is_not_served() {
         ("GET /a.txt", "200 text"),
         ("GET /data/public/a.txt", "200 text"),
         ("GET /data2/a.txt", "200 text"),
-        ("GET /office/a.txt", "200 text"),
+        ("GET /office/a.txt", "404 file-not-found"),
     ])
     .await;
     let mut asked = roo_proxy::ExplainRequest::new(roo_route::Scheme::Http, super::HOST.parse().unwrap(), None);

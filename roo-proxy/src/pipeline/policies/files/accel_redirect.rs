@@ -119,6 +119,10 @@ impl Policy for AccelRedirect {
         context.accel_directories = Some(self.0.clone());
         Decision::Continue
     }
+
+    fn on_response(&self, _context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
+        super::remove_lifetime_of_error(response);
+    }
 }
 
 impl Download {
@@ -191,8 +195,10 @@ impl Download {
             }
 
             let path = candidate.strip_prefix(prefix).map_err(|_| &NOT_FOUND)?;
+            // The application has decided, so hidden names, PHP source and `.htaccess` do not matter. WooCommerce, for
+            // example, denies its downloads to everybody but itself.
             match disk.file_in_any_encoding(shared, path).await {
-                Ok(FileLookup::Found(file)) => return Ok((path.to_owned(), file)),
+                Ok(FileLookup::Found(file)) => return Ok((path.to_owned(), file.content)),
                 Ok(_) => {}
                 Err(error) => return Err(self.refusal(context, &error)),
             }

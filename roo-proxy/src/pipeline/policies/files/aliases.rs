@@ -9,6 +9,7 @@ use super::order::{Role, steps};
 use super::search::Search;
 use super::source::original_of;
 use super::without_query;
+use crate::files::directory::LinkTarget;
 use crate::router::Entry;
 use crate::router::conditions::MatchInput;
 use crate::router::guard::{Alias, AliasKind, GuardCheck};
@@ -80,6 +81,33 @@ impl Aliases<'_> {
                 Role::Fixed | Role::Index if self.1.access.is_public() => None,
                 _ => self.short_urls(role, original.unwrap_or(file)),
             })
+    }
+
+    /// A link has the restrictions and fixed errors of its target's own path, on the rules that serve the same files.
+    ///
+    /// `latest` is a link to `v2`, and `/v2/internal` is restricted:
+    /// - Refused: `/latest/internal/plan.html`.
+    /// - Admitted: `/latest/index.html`.
+    pub(super) fn of_link(&self, role: Role, link: &LinkTarget) -> Option<usize> {
+        let real = link.in_directory.as_deref()?;
+        let has_same_files = |other: &Entry| {
+            let directories = self.0.entry.route.directory().zip(other.route.directory());
+            directories.is_some_and(|(own, theirs)| own.starts_with(theirs) || theirs.starts_with(own))
+        };
+        let at = |via, path: &str| {
+            self.1.bypassed_rule(Some(&Alias { via, path: &encoded(path), through: Some(&has_same_files) }))
+        };
+
+        match role {
+            Role::Requested | Role::Tried => at(AliasKind::Upstream, real).or_else(|| self.short_urls(role, real)),
+            Role::Index => {
+                let directory = &real[..real.rfind('/').map_or(0, |slash| slash + 1)];
+                at(AliasKind::Upstream, directory).or_else(|| at(AliasKind::IndexFile, real))
+            }
+            Role::Listing => at(AliasKind::Upstream, &link.join("").in_directory?),
+            // The route names these files on purpose.
+            Role::Fixed | Role::Fallback | Role::NotFound => None,
+        }
     }
 
     /// `admin` for `admin.html`, and `admin/` for `admin/index.html`.

@@ -6,8 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use roo_route::files::htaccess::denial;
+use roo_route::files::withheld::{Candidate, Withheld};
 
 use super::body::Body;
+use super::disk::{FileLookup, FoundFile, ListedEntry};
 use super::order::Role;
 use super::response::Representation;
 use super::search::Search;
@@ -25,13 +28,13 @@ const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').
 
 impl Search<'_> {
     /// `directory` is empty or ends with a slash.
-    pub(super) async fn listing(
-        &self,
-        source: Source<'_>,
-        directory: &str,
-    ) -> Result<Option<Representation>, DiskError> {
-        let Some(mut entries) = source.list(self.shared, directory).await? else { return Ok(None) };
-        entries.sort_unstable_by(|(a, _), (b, _)| (!a.ends_with('/'), a).cmp(&(!b.ends_with('/'), b)));
+    pub(super) async fn listing(&self, source: Source<'_>, directory: &str) -> Result<FileLookup, DiskError> {
+        let Some(mut entries) = source.list(self.shared, directory).await? else { return Ok(FileLookup::NoFile) };
+        let htaccess_files = self.htaccess_files(directory).await?;
+        if let Some(denial) = denial(&htaccess_files, directory) {
+            return Ok(FileLookup::Withheld(Withheld::Htaccess(denial)));
+        }
+        entries.sort_unstable_by(|a, b| (!a.name.ends_with('/'), &a.name).cmp(&(!b.name.ends_with('/'), &b.name)));
 
         let requested = percent_decode_str(without_query(&self.request.path)).decode_utf8_lossy();
         let title = escaped(&requested);
@@ -46,11 +49,18 @@ impl Search<'_> {
 
         let has_guards = self.has_guards();
         let mut path = directory.to_owned();
-        for (place, (name, size)) in entries.iter().take(ENTRIES_MAX).enumerate() {
+        for (place, ListedEntry { name, size, link }) in entries.iter().take(ENTRIES_MAX).enumerate() {
             path.truncate(directory.len());
             path.push_str(name);
-            let is_guarded = has_guards && self.check(|aliases| aliases.of_file(Role::Tried, &path)).is_some();
-            if !is_guarded && !self.files.hides_source(&path) {
+            let is_guarded = has_guards
+                && self
+                    .check(|it| it.of_file(Role::Tried, &path).or_else(|| it.of_link(Role::Tried, link.as_ref()?)))
+                    .is_some();
+
+            let real_path = link.as_ref().map(|link| link.names.as_str());
+            let entry =
+                Candidate { path: &path, real_path, starts_as_php: false, denial: denial(&htaccess_files, &path) };
+            if !is_guarded && entry.withheld(&self.files.types).is_none() {
                 push_row(&mut page, name, *size);
             }
             if (place + 1).is_multiple_of(TURN_ENTRIES) {
@@ -66,7 +76,9 @@ impl Search<'_> {
         let length = page.len() as u64;
         let tag = entity_tag(page.as_bytes());
         let body = Body::Memory(Arc::from([Bytes::from(page)]));
-        Ok(Some(Representation { body, length, tag, modified: None, mtime: 0, encoding: None }))
+        let content = Representation { body, length, tag, modified: None, mtime: 0, encoding: None };
+        let link = self.link_target(directory).await?.map(Box::new);
+        Ok(FileLookup::Found(FoundFile { content, starts_as_php: false, link }))
     }
 }
 

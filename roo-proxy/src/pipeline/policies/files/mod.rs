@@ -15,7 +15,6 @@ mod response;
 mod script;
 mod search;
 mod source;
-mod withheld;
 
 use std::net::IpAddr;
 use std::sync::OnceLock;
@@ -30,7 +29,6 @@ use roo_util::LogThrottle;
 use self::disk::Disk;
 pub(super) use self::exceptions::compile_trial;
 use roo_route::Access;
-use roo_route::files::path::is_script_source;
 use roo_route::files::{FileSource, MediaType, MediaTypes};
 
 use self::headers::SentFile;
@@ -111,7 +109,7 @@ pub(crate) async fn explain_lookup(
     let files = &Files { is_reported: true.into(), ..Files::of(entry)? };
     let headers = &HeaderEdits::default();
     let changed = Some(target).filter(|target| *target != request.path);
-    let client = client.map(|ip| shared.admission.client(ip));
+    let client = client.map(|ip| shared.client_of_request(ip, &request.fields, false));
     let search = Search {
         files,
         shared,
@@ -126,7 +124,8 @@ pub(crate) async fn explain_lookup(
     let name = search.name(search.path());
 
     let found = search.run(name.as_deref()).await;
-    let withheld = search.withheld.get().map(|(path, reason)| format!("/{path} {}: {}", reason.cause(), reason.fix()));
+    let withheld =
+        search.withheld_from(&found).map(|(path, reason)| format!("/{path} {}: {}", reason.cause(), reason.fix()));
 
     let (policy, effect, lookup) = match found {
         Ok(Found::Nothing) => return Some((PolicyEffect { policy: "files.root".to_owned(), effect: withheld? }, None)),
@@ -183,17 +182,21 @@ impl Policy for Files {
     }
 
     fn on_response(&self, _context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
-        // A lifetime from the route is meant for the files, and would make caches keep an error.
-        let is_lifetime = |item: &[u8]| {
-            let item = item.to_ascii_lowercase();
-            item.starts_with(b"max-age") || item.starts_with(b"s-maxage")
-        };
-        if response.status >= 400
-            && response.instance.is_none()
-            && response.header(&CACHE_CONTROL).flat_map(items).any(is_lifetime)
-        {
-            response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        }
+        remove_lifetime_of_error(response);
+    }
+}
+
+/// A lifetime from the route is meant for the files, and would make caches keep an error of Roo's own.
+fn remove_lifetime_of_error(response: &mut ResponseHead<'_>) {
+    let is_lifetime = |item: &[u8]| {
+        let item = item.to_ascii_lowercase();
+        item.starts_with(b"max-age") || item.starts_with(b"s-maxage")
+    };
+    if response.status >= 400
+        && response.instance.is_none()
+        && response.header(&CACHE_CONTROL).flat_map(items).any(is_lifetime)
+    {
+        response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
 }
 
@@ -226,7 +229,7 @@ impl Files {
         let search = Search::of(self, context, context.edits.path.as_deref());
         let name = search.name(search.path());
         let found = search.run(name.as_deref()).await;
-        if let Some((path, reason)) = search.withheld.get().filter(|_| self.withheld_log.allows()) {
+        if let Some((path, reason)) = search.withheld_from(&found).filter(|_| self.withheld_log.allows()) {
             let route = &context.entry.origin;
             tracing::info!(%route, ?path, fix = reason.fix(), "a file was not served because it {}", reason.cause());
         }
@@ -276,14 +279,6 @@ impl Files {
 
     fn is_immutable(&self, path: &str) -> bool {
         self.immutable.iter().any(|prefix| prefix.is_empty() || below(path, prefix).is_some())
-    }
-
-    /// Whether a file that would be sent may be PHP source. Documentation and mirrors have pages and assets with names
-    /// such as `function.phpinfo.html` and `mode.php.js`, and `files.types` names files that are meant as downloads.
-    fn hides_source(&self, path: &str) -> bool {
-        let is_page_or_asset =
-            |it: MediaType| it.is_html() || it.is_page_code() || it.is_media() || it.name == "application/json";
-        is_script_source(path) && !is_page_or_asset(MediaType::of(path)) && self.types.of(path).is_none()
     }
 
     fn presentation(&self, role: Role, path: &str) -> Presentation {

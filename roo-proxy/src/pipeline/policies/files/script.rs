@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use roo_route::fastcgi::{Application, SCRIPT_SUFFIX};
+use roo_route::files::htaccess::denial;
 use roo_route::files::path::{PLACEHOLDER, is_served, requested};
+use roo_route::files::withheld::Withheld;
 
 use super::aliases::BypassedRule;
 use super::disk::Kind;
 use super::excepted_files::ExceptedScript;
 use super::order::{Role, Step};
 use super::search::{Found, Search};
-use super::withheld::Withheld;
 use super::{NOT_FOUND, without_query};
 use crate::forward::fastcgi::Script;
 use crate::message::failure::Refusal;
@@ -104,11 +105,13 @@ impl Scripts {
         let index = &self.application.index;
         if search.kind(file).await? == Kind::File {
             // The route names a fixed script on purpose.
-            let refusal = |error| search.files.refusal(search.entry, &error);
-            if role == Role::Fixed || !search.htaccess_denies(file).await.map_err(refusal)? {
+            if role == Role::Fixed {
                 return Ok(true);
             }
-            return search.withhold(role, file, Withheld::Htaccess).map(|()| false);
+            let files =
+                search.htaccess_files(file).await.map_err(|error| search.files.refusal(search.entry, &error))?;
+            let Some(denial) = denial(&files, file) else { return Ok(true) };
+            return search.withhold(role, file, Withheld::Htaccess(denial)).map(|()| false);
         }
         if search.files.disk.is_none() && file == index {
             return Ok(true);
@@ -140,6 +143,11 @@ impl Scripts {
         if search.has_guards()
             && let Some(rule) = self.bypassed_rule(search, file, named.as_deref()).await
         {
+            return Ok(Found::Guarded(rule));
+        }
+
+        let link = search.link_target(file).await.map_err(|error| search.files.refusal(search.entry, &error))?;
+        if let Some(rule) = link.and_then(|link| search.check_link(role, file, &link)) {
             return Ok(Found::Guarded(rule));
         }
 

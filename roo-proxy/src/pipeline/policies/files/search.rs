@@ -5,17 +5,19 @@ use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
 use http::header::ACCEPT;
+use roo_route::files::htaccess::{Htaccess, denial};
 use roo_route::files::path::{is_script_source, requested};
+use roo_route::files::withheld::{Candidate, Withheld};
 
-use super::disk::{FileLookup, Kind};
+use super::aliases::BypassedRule;
+use super::disk::{FileLookup, FoundFile, Kind};
 use super::order::Role;
 use super::response::Representation;
 use super::script::{ScriptCall, ScriptLookup};
 use super::source::Source;
-use super::withheld::Withheld;
 use super::{Files, NO_ROOT, NOT_FOUND, WRONG_METHOD, without_query};
 use crate::codec::{self, Request};
-use crate::files::directory::DiskError;
+use crate::files::directory::{DiskError, LinkTarget};
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
 use crate::message::local_reply::Form;
@@ -173,26 +175,55 @@ impl<'a> Search<'a> {
 
     async fn open(&self, source: Source<'_>, role: Role, path: &str) -> Result<FileLookup, DiskError> {
         let found = match role {
-            Role::Listing => return Box::pin(self.listing(source, path)).await.map(FileLookup::from),
+            Role::Listing => return Box::pin(self.listing(source, path)).await,
             Role::Fallback if !self.wants_page() => return Ok(FileLookup::NoFile),
             // The application runs such a file, or answers for it.
             _ if self.files.has_upstream && is_script_source(path) => return Ok(FileLookup::NoFile),
             _ => source.file(self, path).await?,
         };
 
-        Ok(match found {
-            FileLookup::Found(_) if self.files.hides_source(path) => FileLookup::Withheld(Withheld::ScriptSource),
-            FileLookup::Found(_) if self.htaccess_denies(path).await? => FileLookup::Withheld(Withheld::Htaccess),
-            found => found,
+        let FileLookup::Found(file) = found else { return Ok(found) };
+        let candidate = Candidate {
+            path,
+            real_path: file.link.as_ref().map(|link| link.names.as_str()),
+            starts_as_php: file.starts_as_php,
+            denial: denial(&self.htaccess_files(path).await?, path),
+        };
+        Ok(match candidate.withheld(&self.files.types) {
+            Some(reason) => FileLookup::Withheld(reason),
+            None => FileLookup::Found(file),
         })
     }
 
-    /// Only a PHP route obeys `.htaccess`.
-    pub(super) async fn htaccess_denies(&self, path: &str) -> Result<bool, DiskError> {
+    /// A published site has none, since `roo site publish` leaves out what they deny.
+    pub(super) async fn htaccess_files(&self, path: &str) -> Result<Vec<Arc<Htaccess>>, DiskError> {
         match &self.files.disk {
-            Some(disk) if self.files.scripts.is_some() => disk.htaccess_denies(path).await,
-            _ => Ok(false),
+            Some(disk) => disk.htaccess_files(path).await,
+            None => Ok(Vec::new()),
         }
+    }
+
+    /// Where the links of a path lead. It is looked up only if another rule has a guard.
+    pub(super) async fn link_target(&self, path: &str) -> Result<Option<LinkTarget>, DiskError> {
+        match &self.files.disk {
+            Some(disk) if self.has_guards() => disk.link_target(self.shared, path).await,
+            _ => Ok(None),
+        }
+    }
+
+    /// The rule whose guard the link in `path` would bypass.
+    pub(super) fn check_link(&self, role: Role, path: &str, link: &LinkTarget) -> BypassedRule {
+        let rule = self.check(|aliases| aliases.of_link(role, link))?;
+        // A request that leaves its exception is not refused, but passed on to the rule with the policy.
+        if self.entry.lifted.is_empty() {
+            self.withheld.get_or_init(|| (path.to_owned(), Withheld::LinkToGuarded));
+        }
+        Some(rule)
+    }
+
+    /// The file that `found` lacks, with the reason. The route's index script runs even if a request for it is denied.
+    pub(super) fn withheld_from(&self, found: &Result<Found<'_>, &Refusal>) -> Option<&(String, Withheld)> {
+        self.withheld.get().filter(|(path, _)| !matches!(found, Ok(Found::Script(run)) if run.script.file == *path))
     }
 
     /// Notes a file that is not served. It counts as missing, and the search goes on. But as in Apache, a request that
@@ -200,14 +231,21 @@ impl<'a> Search<'a> {
     pub(super) fn withhold(&self, role: Role, path: &str, reason: Withheld) -> Result<(), &'static Refusal> {
         self.withheld.get_or_init(|| (path.to_owned(), reason));
         match (role, reason) {
-            (Role::Requested, Withheld::Htaccess) => Err(&NOT_FOUND),
+            (Role::Requested, Withheld::Htaccess(_)) => Err(&NOT_FOUND),
             _ => Ok(()),
         }
     }
 
-    fn found(&self, role: Role, path: Cow<'a, str>, content: Representation) -> Found<'a> {
-        let other = self.redirect(role).or_else(|| self.check(|it| it.of_file(role, &path)).map(Found::Guarded));
-        other.unwrap_or(Found::File(role, path, content))
+    fn found(&self, role: Role, path: Cow<'a, str>, file: FoundFile) -> Found<'a> {
+        if let Some(redirect) = self.redirect(role) {
+            return redirect;
+        }
+
+        let by_alias = self.check(|aliases| aliases.of_file(role, &path));
+        match by_alias.or_else(|| self.check_link(role, &path, file.link.as_deref()?)) {
+            Some(rule) => Found::Guarded(rule),
+            None => Found::File(role, path, file.content),
+        }
     }
 
     /// From `/docs` to `/docs/`, so that relative links work. The location is relative, and cannot name another host. Clients

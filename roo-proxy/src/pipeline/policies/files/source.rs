@@ -2,12 +2,12 @@
 
 use http::header::{ACCEPT_ENCODING, RANGE};
 use roo_route::files::MediaType;
+use roo_route::files::withheld::{Withheld, starts_as_php};
 
 use super::body::Body;
-use super::disk::{Disk, FileLookup, Kind};
+use super::disk::{Disk, FileLookup, FoundFile, Kind, ListedEntry};
 use super::response::Representation;
 use super::search::Search;
-use super::withheld::Withheld;
 use crate::files::Site;
 use crate::files::directory::DiskError;
 use crate::pipeline::policies::compress::encoding::Encoding;
@@ -38,7 +38,9 @@ impl Source<'_> {
                 let variant = accepted().find_map(|encoding| Some((Some(encoding), file.variant(encoding.name())?)));
                 let (encoding, content) = variant.unwrap_or((None, &file.identity));
                 let (body, length, tag) = (Body::Memory(content.chunks.clone()), content.length, content.tag.clone());
-                Ok(FileLookup::Found(Representation { body, length, tag, modified: None, mtime: 0, encoding }))
+                let content = Representation { body, length, tag, modified: None, mtime: 0, encoding };
+                let starts_as_php = file.identity.chunks.first().is_some_and(|chunk| starts_as_php(chunk));
+                Ok(FileLookup::Found(FoundFile { content, starts_as_php, link: None }))
             }
             Source::Disk(disk) => {
                 let shared = search.shared;
@@ -47,11 +49,11 @@ impl Source<'_> {
                     missing => return Ok(missing),
                 };
                 for encoding in accepted().take_while(|_| MediaType::of(path).is_compressible) {
-                    // An older variant was made from an older file.
                     if let Ok(FileLookup::Found(variant)) = disk.file(shared, &[path, suffix(encoding)].concat()).await
-                        && variant.mtime >= file.mtime
+                        && is_variant_of(&variant, &file)
                     {
-                        return Ok(FileLookup::Found(Representation { encoding: Some(encoding), ..variant }));
+                        let content = Representation { encoding: Some(encoding), ..variant.content };
+                        return Ok(FileLookup::Found(FoundFile { content, ..file }));
                     }
                 }
                 Ok(FileLookup::Found(file))
@@ -59,16 +61,28 @@ impl Source<'_> {
         }
     }
 
-    /// The names and sizes of the entries, or `None` if there is no such directory. `path` is empty or ends with a slash.
-    pub(super) async fn list(self, shared: &Shared, path: &str) -> Result<Option<Vec<(String, u64)>>, DiskError> {
+    /// The entries, or `None` if there is no such directory. `path` is empty or ends with a slash.
+    pub(super) async fn list(self, shared: &Shared, path: &str) -> Result<Option<Vec<ListedEntry>>, DiskError> {
         match self {
-            Source::Site(site) => Ok(Some(site.list(path)).filter(|entries| !entries.is_empty())),
+            Source::Site(site) => {
+                let entries = site.list(path).into_iter().map(|(name, size)| ListedEntry { name, size, link: None });
+                Ok(Some(Vec::from_iter(entries)).filter(|entries| !entries.is_empty()))
+            }
             Source::Disk(disk) if disk.kind(shared, path).await? == Kind::Directory => {
                 disk.list(shared, path).await.map(Some)
             }
             Source::Disk(_) => Ok(None),
         }
     }
+}
+
+/// Only the file itself is judged, so a link of the variant must lead to the same place.
+fn is_variant_of(variant: &FoundFile, file: &FoundFile) -> bool {
+    let real_path = file.link.as_ref().map(|link| link.names.as_str());
+    let is_beside =
+        variant.link.as_ref().is_none_or(|link| real_path.is_some() && original_of(&link.names) == real_path);
+    // An older variant was made from an older file.
+    is_beside && variant.content.mtime >= file.content.mtime
 }
 
 /// The file of which `path` may be a compressed variant.

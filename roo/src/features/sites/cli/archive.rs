@@ -6,11 +6,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
-use roo_route::files::is_served;
-use tar::EntryType;
+use roo_route::files::{htaccess, is_served};
+use tar::{Entry, EntryType};
 
 use super::selection::{
-    BACKUP, BACKUP_SECRET, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal,
+    BACKUP, BACKUP_SECRET, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, SiteFile, refusal,
     warn_of_special_file,
 };
 use crate::error::Failure;
@@ -34,8 +34,14 @@ enum Node {
     Link(String),
 }
 
-/// By path. Directories are implied.
-struct Tree(BTreeMap<String, Node>);
+struct Tree {
+    /// By path. Directories are implied.
+    nodes: BTreeMap<String, Node>,
+    htaccess_files: HtaccessFiles,
+}
+
+/// By directory, which is empty or ends with a slash. `None` for one that is no regular file.
+type HtaccessFiles = BTreeMap<String, Option<Vec<u8>>>;
 
 /// The archive may be compressed with gzip.
 pub(super) fn list(mut input: impl Read, bytes_max: usize) -> Result<Selection, Failure> {
@@ -48,7 +54,7 @@ pub(super) fn list(mut input: impl Read, bytes_max: usize) -> Result<Selection, 
     };
     let is_data =
         |path: &&str| (path.is_empty() || path.ends_with('/')) && tree.below(&format!("{path}wal/")).next().is_some();
-    if let Some(data) = tree.0.keys().filter_map(|path| path.strip_suffix("node")).find(is_data) {
+    if let Some(data) = tree.nodes.keys().filter_map(|path| path.strip_suffix("node")).find(is_data) {
         return Err(refusal(quote(&format!("./{data}")), DATA_DIRECTORY));
     }
     tree.select("", "", &mut Vec::new(), &mut selection)?;
@@ -59,6 +65,7 @@ impl Tree {
     fn read(input: &mut dyn Read, selection: &mut Selection) -> Result<Tree, Failure> {
         let mut archive = tar::Archive::new(input);
         let mut nodes = BTreeMap::new();
+        let mut htaccess_files = HtaccessFiles::new();
         let mut bytes = 0u64;
         for entry in archive.entries().map_err(invalid)? {
             let mut entry = entry.map_err(invalid)?;
@@ -71,6 +78,12 @@ impl Tree {
             let refused = |why| refusal(quote(&written), why);
             let path =
                 relative(&written).ok_or_else(|| refused("leaves the site: archive relative paths without .."))?;
+            if let Some(directory) = path.strip_suffix(htaccess::NAME).filter(|it| it.is_empty() || it.ends_with('/')) {
+                bytes = bytes.saturating_add(entry.size());
+                selection.check_limits(htaccess_files.len(), bytes)?;
+                let content = kind.is_file().then(|| content_of(&mut entry)).transpose()?;
+                htaccess_files.insert(directory.to_owned(), content);
+            }
             if selection.hides(&path) || kind.is_dir() {
                 continue;
             } else if !is_served(&path) || *entry.path_bytes() != *written.as_bytes() {
@@ -84,31 +97,13 @@ impl Tree {
             bytes = bytes.saturating_add(entry.size());
             selection.check_limits(nodes.len(), bytes)?;
 
-            let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
-            let node = match kind {
-                EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                    let mut content = vec![0; entry.size() as usize];
-                    entry.read_exact(&mut content).map_err(invalid)?;
-                    if content.starts_with(&private::BACKUP_MAGIC) {
-                        return Err(refused(BACKUP));
-                    }
-                    Node::File(content.into())
-                }
-                EntryType::Symlink => Node::Link(target),
-                EntryType::Link => {
-                    let target = relative(&target).ok_or_else(|| refused(LINK_OUT))?;
-                    nodes.get(&target).cloned().ok_or_else(|| refused(NO_TARGET))?
-                }
-                _ => {
-                    warn_of_special_file(quote(&written));
-                    continue;
-                }
-            };
-            nodes.insert(path, node);
+            if let Some(node) = node_of(&mut entry, &written, &nodes)? {
+                nodes.insert(path, node);
+            }
         }
 
         check_end(archive.into_inner()).map_err(invalid)?;
-        Ok(Tree(nodes))
+        Ok(Tree { nodes, htaccess_files })
     }
 
     /// Adds the files below `directory` under the site's path `prefix`. Both are empty or end with a slash. `links` have led here.
@@ -119,14 +114,26 @@ impl Tree {
         links: &mut Vec<&'a str>,
         selection: &mut Selection,
     ) -> Result<(), Failure> {
+        for (own, content) in self.htaccess_files.range(directory.to_owned()..) {
+            let Some(rest) = own.strip_prefix(directory) else { break };
+            selection.add_htaccess(&format!("{prefix}{rest}"), content.as_deref());
+        }
+
         for (own, _) in self.below(directory) {
             let (path, refused) = (format!("{prefix}{}", &own[directory.len()..]), |why| refusal(quote(own), why));
             let target = self.resolve(own).map_err(refused)?;
             let inner = format!("{target}/");
             if !is_served(&path) {
                 return Err(refused(BAD_NAME));
-            } else if let Some(Node::File(content)) = self.0.get(&target) {
-                selection.add(path, content.len() as u64, Content::InMemory(content.clone()))?;
+            } else if let Some(Node::File(content)) = self.nodes.get(&target) {
+                let bytes = content.len() as u64;
+                selection.add(SiteFile {
+                    path,
+                    real_path: &target,
+                    start: content,
+                    bytes,
+                    content: Content::InMemory(content.clone()),
+                })?;
             } else if target.is_empty() || links.contains(&own.as_str()) {
                 return Err(refused(LINK_LOOP));
             } else if self.below(&inner).next().is_none() {
@@ -141,7 +148,7 @@ impl Tree {
     }
 
     fn below(&self, directory: &str) -> impl Iterator<Item = (&String, &Node)> {
-        self.0.range(directory.to_owned()..).take_while(move |(path, _)| path.starts_with(directory))
+        self.nodes.range(directory.to_owned()..).take_while(move |(path, _)| path.starts_with(directory))
     }
 
     /// The same path without links.
@@ -153,7 +160,7 @@ impl Tree {
                 ".." => resolved.truncate(resolved.len().checked_sub(1).ok_or(LINK_OUT)?),
                 name => resolved.push(name),
             }
-            match self.0.get(&resolved.join("/")) {
+            match self.nodes.get(&resolved.join("/")) {
                 Some(Node::Link(target)) if target.starts_with('/') => return Err(LINK_OUT),
                 Some(Node::Link(_)) if links == LINKS_MAX => return Err("is in a loop of links: remove it"),
                 Some(Node::Link(target)) => {
@@ -166,6 +173,41 @@ impl Tree {
         }
         Ok(resolved.join("/"))
     }
+}
+
+/// `None` for a special file. `written` is the entry's path, and `earlier` has the targets of hard links.
+fn node_of(
+    entry: &mut Entry<'_, impl Read>,
+    written: &str,
+    earlier: &BTreeMap<String, Node>,
+) -> Result<Option<Node>, Failure> {
+    let refused = |why| refusal(quote(written), why);
+    let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
+
+    Ok(Some(match entry.header().entry_type() {
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            let content = content_of(entry)?;
+            if content.starts_with(&private::BACKUP_MAGIC) {
+                return Err(refused(BACKUP));
+            }
+            Node::File(content.into())
+        }
+        EntryType::Symlink => Node::Link(target),
+        EntryType::Link => {
+            let target = relative(&target).ok_or_else(|| refused(LINK_OUT))?;
+            earlier.get(&target).cloned().ok_or_else(|| refused(NO_TARGET))?
+        }
+        _ => {
+            warn_of_special_file(quote(written));
+            return Ok(None);
+        }
+    }))
+}
+
+fn content_of(entry: &mut Entry<'_, impl Read>) -> Result<Vec<u8>, Failure> {
+    let mut content = vec![0; entry.size() as usize];
+    entry.read_exact(&mut content).map_err(invalid)?;
+    Ok(content)
 }
 
 /// Without `.` and empty names. `None` if it is absolute or has `..`.

@@ -1,13 +1,14 @@
 //! Finds the files of a site in a local directory.
 
 use std::fs::{DirEntry, File};
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use roo_route::files::is_served;
+use roo_route::files::withheld::START_BYTES;
+use roo_route::files::{htaccess, is_served};
 
 use super::selection::{
-    BACKUP, BACKUP_SECRET, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal,
+    BACKUP, BACKUP_SECRET, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, SiteFile, refusal,
     warn_of_special_file,
 };
 use crate::cli::cause;
@@ -46,6 +47,11 @@ impl Walk {
         let mut entries = entries.map_err(|error| unreadable(&directory, &error))?;
         // So each run refuses the same file, and a backup before its secret.
         entries.sort_by_cached_key(DirEntry::file_name);
+        match read_start(&directory.join(htaccess::NAME), htaccess::BYTES_MAX + 1) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            content => self.selection.add_htaccess(prefix, content.ok().as_deref()),
+        }
+
         self.parents.push(directory);
         for entry in entries {
             let name = entry.file_name();
@@ -80,7 +86,25 @@ impl Walk {
         } else if private::is_secret_of_backup(&location) {
             Err(refusal(written.display(), BACKUP_SECRET))
         } else {
-            self.selection.add(path, metadata.len(), Content::OnDisk(location))
+            let start = &read_start(&location, START_BYTES as u64).map_err(|error| unreadable(written, &error))?;
+            let real_path = &location.strip_prefix(&self.root).unwrap_or(&location).display().to_string();
+            self.selection.add(SiteFile {
+                path,
+                real_path,
+                start,
+                bytes: metadata.len(),
+                content: Content::OnDisk(location),
+            })
         }
     }
+}
+
+/// At most `bytes` of a regular file. Opening a FIFO would wait for a writer.
+fn read_start(path: &Path, bytes: u64) -> io::Result<Vec<u8>> {
+    if !path.metadata()?.is_file() {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    let mut start = Vec::new();
+    File::open(path)?.take(bytes).read_to_end(&mut start)?;
+    Ok(start)
 }

@@ -1,10 +1,14 @@
 //! The files of a publish, from a directory or an archive, and what is left out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use roo_route::files::MediaTypes;
+use roo_route::files::htaccess::{self, Htaccess};
+use roo_route::files::withheld::{Candidate, Withheld, starts_as_php};
+use roo_util::text::decode_lossy;
 
 use super::size;
 use crate::cli::output;
@@ -35,19 +39,42 @@ pub(super) enum Content {
     InMemory(Bytes),
 }
 
+/// A regular file of the directory or the archive.
+pub(super) struct SiteFile<'a> {
+    pub(super) path: String,
+    /// The path without links.
+    pub(super) real_path: &'a str,
+    /// Its first bytes.
+    pub(super) start: &'a [u8],
+    pub(super) bytes: u64,
+    pub(super) content: Content,
+}
+
 /// Paths are those in the site, without a first slash.
 pub(super) struct Selection {
     /// The directory or archive, for messages.
     source: String,
     files: Vec<(String, Content)>,
     hidden: BTreeSet<String>,
+    /// By their directory, which is empty or ends with a slash.
+    htaccess_files: BTreeMap<String, Htaccess>,
+    /// The files that are left out because of those.
+    denied: Vec<(String, Withheld)>,
     bytes: u64,
     bytes_max: usize,
 }
 
 impl Selection {
     pub(super) fn new(source: impl Display, bytes_max: usize) -> Selection {
-        Selection { source: source.to_string(), files: Vec::new(), hidden: BTreeSet::new(), bytes: 0, bytes_max }
+        Selection {
+            source: source.to_string(),
+            files: Vec::new(),
+            hidden: BTreeSet::new(),
+            htaccess_files: BTreeMap::new(),
+            denied: Vec::new(),
+            bytes: 0,
+            bytes_max,
+        }
     }
 
     /// Whether `path` has a hidden name, which is then noted.
@@ -58,7 +85,43 @@ impl Selection {
         place.is_some()
     }
 
-    pub(super) fn add(&mut self, path: String, bytes: u64, content: Content) -> Result<(), Failure> {
+    /// Takes the `.htaccess` of `directory`, before any file below it. `content` is `None` if it cannot be read.
+    pub(super) fn add_htaccess(&mut self, directory: &str, content: Option<&[u8]>) {
+        let rules = match content.filter(|content| content.len() as u64 <= htaccess::BYTES_MAX) {
+            Some(content) => Htaccess::parse(&decode_lossy(content)),
+            None => Some(Htaccess::not_understood()),
+        };
+        self.htaccess_files.extend(rules.map(|rules| (directory.to_owned(), rules)));
+    }
+
+    /// Why a route for the directory itself would not send `file`.
+    fn withheld(&self, file: &SiteFile<'_>) -> Option<Withheld> {
+        let SiteFile { path, real_path, start, .. } = file;
+        let directories = [""].into_iter().chain(path.match_indices('/').map(|(slash, _)| &path[..=slash]));
+        let files = Vec::from_iter(directories.filter_map(|directory| self.htaccess_files.get(directory)));
+
+        let real_path = Some(*real_path).filter(|real_path| real_path != path);
+        let candidate =
+            Candidate { path, real_path, starts_as_php: starts_as_php(start), denial: htaccess::denial(&files, path) };
+        candidate.withheld(&MediaTypes::default())
+    }
+
+    pub(super) fn add(&mut self, file: SiteFile<'_>) -> Result<(), Failure> {
+        let withheld = self.withheld(&file);
+        let SiteFile { path, bytes, content, .. } = file;
+        match withheld {
+            // The site keeps what makes the file source, so the route decides, by its `files.types`.
+            None | Some(Withheld::ScriptSource) => {}
+            Some(reason @ Withheld::Htaccess(_)) => {
+                self.denied.push((path, reason));
+                return self.check_limits(self.denied.len(), 0);
+            }
+            Some(reason) => {
+                let why = format!("{}: remove the link, or copy what it points to", reason.cause());
+                return Err(refusal(quote(&path), &why));
+            }
+        }
+
         if let Some((name, flags)) = CONFIGURATION_FILES.iter().find(|(name, _)| *name == path) {
             output::warn(format_args!("{name} has no effect in Roo and is left out: use `roo route add` with {flags}"));
             return Ok(());
@@ -86,6 +149,16 @@ impl Selection {
             let (count, more) = (output::counted(self.hidden.len(), "hidden name"), self.hidden.len() > NAMED_MAX);
             output::warn(format_args!("left out {count}: {}{}", named.join(", "), if more { ", …" } else { "" }));
         }
+        if let Some((path, reason)) = self.denied.first() {
+            let count = output::counted(self.denied.len(), "file");
+            output::warn(format_args!(
+                "left out {count}, such as {}, which {}; {}",
+                quote(path),
+                reason.cause(),
+                reason.fix()
+            ));
+        }
+
         let paths = || self.files.iter().map(|(path, _)| path.as_str());
         let first =
             paths().next().ok_or_else(|| refusal(&self.source, "has no files to publish; build the site first"))?;

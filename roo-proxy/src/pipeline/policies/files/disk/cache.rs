@@ -13,7 +13,7 @@ use http::HeaderValue;
 use rustix::fs::{AtFlags, FileType, StatxFlags};
 use tokio::time::Instant;
 
-use super::{Body, Kind, Representation};
+use super::{Body, FoundFile, Kind};
 use crate::config::machine::WorkerLimits;
 use crate::map::Map;
 
@@ -79,6 +79,7 @@ pub(super) struct KnownFile {
     pub(super) modified: Option<(SystemTime, HeaderValue)>,
     /// `None` for a large file. No file is kept open.
     pub(super) content: Option<Arc<[Bytes]>>,
+    pub(super) starts_as_php: bool,
     expires: Instant,
     bytes: usize,
 }
@@ -99,8 +100,9 @@ pub(super) fn remove(location: &str) {
 }
 
 /// A full cache drops its expired entries, and a random quarter of the others.
-pub(super) fn insert(location: String, status: Status, file: &Representation) {
+pub(super) fn insert(location: String, status: Status, found: &FoundFile) {
     remove(&location);
+    let FoundFile { content: file, starts_as_php, .. } = found;
     let content = if let Body::Memory(content) = &file.body { Some(content.clone()) } else { None };
     let bytes = ENTRY_BYTES + location.len() + content.as_ref().map_or(0, |_| file.length as usize);
     let (tag, modified, now) = (file.tag.clone(), file.modified.clone(), Instant::now());
@@ -110,8 +112,8 @@ pub(super) fn insert(location: String, status: Status, file: &Representation) {
             cache.bytes = cache.files.values().map(|known| known.bytes).sum();
         }
         cache.bytes += bytes;
-        cache
-            .files
-            .insert(location, Rc::new(KnownFile { status, tag, modified, content, expires: now + LIFETIME, bytes }));
+        let known =
+            KnownFile { status, tag, modified, content, starts_as_php: *starts_as_php, expires: now + LIFETIME, bytes };
+        cache.files.insert(location, Rc::new(known));
     });
 }

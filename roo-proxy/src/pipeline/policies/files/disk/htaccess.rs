@@ -1,139 +1,106 @@
-//! The one form of Apache's `.htaccess` that a PHP route obeys: a file that denies everything, without an exception.
+//! Finds and remembers the `.htaccess` files above a path. `roo_route::files::htaccess` interprets them.
 
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use roo_route::files::htaccess::{BYTES_MAX, Htaccess, NAME};
 use roo_util::text::decode_lossy;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
 use tokio::time::Instant;
 
-use super::{Disk, LOOKUP_TIMEOUT};
-use crate::files::directory::{DiskError, FOR_READING, blocking};
+use super::{Disk, LOOKUP_TIMEOUT, Status};
+use crate::files::directory::{DiskError, FOR_READING, blocking, open};
 use crate::map::Map;
 
 /// How long a worker remembers what the file of a directory says, or that there is none.
 const LIFETIME: Duration = Duration::from_secs(3);
 const DIRECTORIES_MAX: usize = 1024;
-const BYTES_MAX: u64 = 64 << 10;
-
-/// Applications test for these modules to support several versions of Apache. Another test makes a denial conditional, as
-/// `<IfModule !mod_rewrite.c>` does.
-const VERSION_MODULES: [&str; 3] = ["authz_", "access", "version"];
 
 thread_local! {
     /// By the directory's absolute path, each with the time at which it expires.
-    static KNOWN: RefCell<Map<String, (Access, Instant)>> = RefCell::default();
+    static KNOWN: RefCell<Map<String, (Known, Instant)>> = RefCell::default();
 }
 
-/// What one file says about its directory, and those below it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
-    Denied,
-    /// It admits everybody to some or all files, so it lifts the denial of a directory above.
-    Granted,
-    Inherited,
+#[derive(Clone, Default)]
+struct Known {
+    /// `None` if there is no file, or it has no access directive.
+    rules: Option<Arc<Htaccess>>,
+    /// The file is parsed again only if this changes. `None` if it may change unnoticed.
+    status: Option<Status>,
 }
 
 impl Disk {
-    /// Whether the file at `path` is denied, by its own directory or by one above it within the route's directory.
-    pub(in crate::pipeline::policies::files) async fn htaccess_denies(&self, path: &str) -> Result<bool, DiskError> {
+    /// The files with access directives in the directories of `path`, from the route's directory downwards. As in Apache,
+    /// those are the directories of the requested path, also if it has a link.
+    pub(in crate::pipeline::policies::files) async fn htaccess_files(
+        &self,
+        path: &str,
+    ) -> Result<Vec<Arc<Htaccess>>, DiskError> {
         let location = [&self.directory.path, path].concat();
-        let mut end = location.len();
-        while let Some(slash) = location[..end].rfind('/').filter(|slash| slash + 1 >= self.directory.path.len()) {
-            let directory = &location[..=slash];
-            let access = match known(directory) {
-                Some(access) => access,
-                None => Box::pin(load(directory)).await?,
+        let top = self.directory.path.len() - 1;
+        let now = Instant::now();
+        let mut files = Vec::new();
+
+        for slash in memchr::memchr_iter(b'/', &location.as_bytes()[top..]) {
+            let directory = &location[..=top + slash];
+            let known = match KNOWN.with_borrow(|known| known.get(directory).cloned()) {
+                Some((known, expires)) if now < expires => known,
+                expired => Box::pin(load(directory, expired.map(|(known, _)| known).unwrap_or_default())).await?,
             };
-            if access != Access::Inherited {
-                return Ok(access == Access::Denied);
-            }
-            end = slash;
+            files.extend(known.rules);
         }
-        Ok(false)
+        Ok(files)
     }
 }
 
-fn known(directory: &str) -> Option<Access> {
-    let (access, expires) = KNOWN.with_borrow(|known| known.get(directory).copied())?;
-    (Instant::now() < expires).then_some(access)
-}
-
-async fn load(directory: &str) -> Result<Access, DiskError> {
-    let file = Path::new(directory).join(".htaccess");
-    let reading = blocking(move || read(&file).map(|text| text.map_or(Access::Inherited, |text| access_in(&text))));
-    let access = tokio::time::timeout(LOOKUP_TIMEOUT, reading).await.map_err(|_| DiskError::Timeout)???;
+async fn load(directory: &str, expired: Known) -> Result<Known, DiskError> {
+    let file = Path::new(directory).join(NAME);
+    // Most directories have none, which the kernel can tell without a thread.
+    let loaded = match open(CWD, &file, OFlags::PATH, ResolveFlags::CACHED) {
+        Err(Errno::NOENT) => Known::default(),
+        _ => {
+            let reading = blocking(move || read(&file, expired));
+            tokio::time::timeout(LOOKUP_TIMEOUT, reading).await.map_err(|_| DiskError::Timeout)???
+        }
+    };
 
     let now = Instant::now();
     KNOWN.with_borrow_mut(|known| {
         if known.len() >= DIRECTORIES_MAX {
             known.retain(|_, (_, expires)| now < *expires && fastrand::bool());
         }
-        known.insert(directory.to_owned(), (access, now + LIFETIME));
+        known.insert(directory.to_owned(), (loaded.clone(), now + LIFETIME));
     });
-    Ok(access)
+    Ok(loaded)
 }
 
-/// `None` if the file is missing, too long, or not readable for Roo. It blocks.
-fn read(file: &Path) -> Result<Option<Vec<u8>>, DiskError> {
-    if !file.metadata().is_ok_and(|it| it.is_file() && it.len() <= BYTES_MAX) {
-        return Ok(None);
-    }
+/// It blocks.
+fn read(file: &Path, expired: Known) -> Result<Known, DiskError> {
+    let not_understood = || Known { rules: Some(Arc::new(Htaccess::not_understood())), status: None };
     let opened = match rustix::fs::open(file, FOR_READING | OFlags::CLOEXEC, Mode::empty()) {
-        Err(rustix::io::Errno::ACCESS | rustix::io::Errno::NOENT) => return Ok(None),
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::NAMETOOLONG) => return Ok(Known::default()),
+        Err(Errno::ACCESS | Errno::LOOP | Errno::NXIO) => return Ok(not_understood()),
         // Another error, such as a lack of descriptors, must not open the directory.
         opened => File::from(opened?),
     };
 
+    let metadata = opened.metadata()?;
+    if !metadata.is_file() || metadata.len() > BYTES_MAX {
+        return Ok(not_understood());
+    }
+    // A second write within the clock's resolution may leave the status as it is.
+    let is_settled = metadata.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age >= LIFETIME));
+    let status = is_settled.then(|| Status::of(&metadata));
+    if status.is_some() && status == expired.status {
+        return Ok(expired);
+    }
+
     let mut bytes = Vec::new();
     opened.take(BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(Some(bytes))
-}
-
-fn access_in(htaccess: &[u8]) -> Access {
-    let mut denies = false;
-    let mut has_exception = false;
-    // For each open section, whether it applies to all requests.
-    let mut sections = Vec::<bool>::new();
-
-    for line in decode_lossy(htaccess).to_ascii_lowercase().lines() {
-        let words: Vec<_> = line.split([' ', '\t', '"', '>']).filter(|word| !word.is_empty()).collect();
-        match words[..] {
-            ["deny", "from", "all"] | ["require", "all", "denied"] => denies |= !sections.contains(&false),
-            ["allow", "from", "all"] | ["require", "all", "granted"] => return Access::Granted,
-            ["allow" | "require", ..] | ["satisfy", "any"] => has_exception = true,
-            [end, ..] if end.starts_with("</") => drop(sections.pop()),
-            ["<ifmodule", module] => sections.push(VERSION_MODULES.iter().any(|name| module.contains(name))),
-            ["<ifversion" | "<requireall", ..] | ["<files", "*"] | ["<filesmatch", ".*"] => sections.push(true),
-            [start, ..] if start.starts_with('<') => sections.push(false),
-            _ => {}
-        }
-    }
-    if denies && !has_exception { Access::Denied } else { Access::Inherited }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_denial_of_everything_counts() {
-        for (htaccess, access) in [
-            ("Require all denied", Access::Denied),
-            ("\u{feff}Deny  from all\r\nSatisfy All\r\n", Access::Denied),
-            ("<IfModule !mod_authz_core.c>\nOrder allow,deny\nDeny from all\n</IfModule>", Access::Denied),
-            ("<Files \"*\">\nRequire all denied\n</Files>\n# Require all granted", Access::Denied),
-            ("RewriteEngine On\nRewriteRule . /index.php [L]", Access::Inherited),
-            ("<Files *.php>\ndeny from all\n</Files>", Access::Inherited),
-            ("<IfModule !mod_rewrite.c>\nRequire all denied\n</IfModule>", Access::Inherited),
-            ("Deny from all\nAllow from 192.0.2.1", Access::Inherited),
-            ("Require all denied\nRequire ip 192.0.2.1", Access::Inherited),
-            ("Require all denied\n<Files a.css>\nRequire all granted\n</Files>", Access::Granted),
-        ] {
-            assert_eq!(access_in(htaccess.as_bytes()), access, "{htaccess}");
-        }
-    }
+    Ok(Known { rules: Htaccess::parse(&decode_lossy(&bytes)).map(Arc::new), status })
 }

@@ -25,12 +25,13 @@ use self::cache::Status;
 use self::lookup::Lookup;
 pub(super) use self::read::OpenFile;
 use roo_route::fastcgi::SCRIPT_SUFFIX;
+use roo_route::files::path::{is_hidden_target, is_script_source};
+use roo_route::files::withheld::Withheld;
 
 use super::body::Body;
 use super::response::Representation;
-use super::withheld::Withheld;
 use crate::files::directory::{
-    BENEATH, DiskError, FOR_READING, OPENAT2_FIX, blocking, open, open_directory, open_following, real_path,
+    DiskError, FOR_READING, LinkTarget, OPENAT2_FIX, OpenDirectory, blocking, open, open_directory, real_path,
 };
 use crate::files::walk::has_openat2;
 use crate::net::descriptors::outside_reserve;
@@ -51,7 +52,7 @@ pub(super) enum Kind {
 
 /// The result of looking for a file to send.
 pub(super) enum FileLookup {
-    Found(Representation),
+    Found(FoundFile),
     /// The path does not exist, so no path below it does.
     NoSuchPath,
     /// There is no file to send. The path may be a directory.
@@ -59,10 +60,39 @@ pub(super) enum FileLookup {
     Withheld(Withheld),
 }
 
-impl From<Option<Representation>> for FileLookup {
-    fn from(file: Option<Representation>) -> FileLookup {
+/// A file, with what decides whether it is sent.
+pub(super) struct FoundFile {
+    pub(super) content: Representation,
+    pub(super) starts_as_php: bool,
+    pub(super) link: Option<Box<LinkTarget>>,
+}
+
+/// An entry of a directory. The name of a subdirectory ends with a slash.
+pub(super) struct ListedEntry {
+    pub(super) name: String,
+    pub(super) size: u64,
+    pub(super) link: Option<LinkTarget>,
+}
+
+impl From<Option<FoundFile>> for FileLookup {
+    fn from(file: Option<FoundFile>) -> FileLookup {
         file.map_or(FileLookup::NoFile, FileLookup::Found)
     }
+}
+
+/// A path that the worker has resolved without a thread.
+struct Resolved {
+    file: OwnedFd,
+    link: Option<LinkTarget>,
+    /// Also counts a link in the path to the route's directory.
+    may_have_link: bool,
+}
+
+/// A file or a directory that the worker has opened without a thread.
+struct Opened {
+    file: OwnedFd,
+    status: Status,
+    link: Option<LinkTarget>,
 }
 
 /// A route's directory. All paths are decoded and relative to it.
@@ -98,19 +128,14 @@ impl Directory {
         }
     }
 
-    /// It fails with `EXDEV` for a link that is not followed.
-    fn open(
-        &self,
-        roots: &[PathBuf],
-        opened: &OwnedFd,
-        (path, is_script): (&Path, bool),
-        flags: OFlags,
-        resolve: ResolveFlags,
-    ) -> Result<OwnedFd, Errno> {
-        match self.follows_links {
-            true => open_following(roots, opened, (path, is_script), flags, resolve),
-            false => open(opened, path, flags, resolve | BENEATH),
-        }
+    fn opened_as<'a>(&'a self, opened: &'a OwnedFd, roots: &'a [PathBuf]) -> OpenDirectory<'a> {
+        OpenDirectory { opened, path: Path::new(&self.path), roots, follows_links: self.follows_links }
+    }
+
+    /// Whether a link makes `path` count as missing where it is no file to send, but a script or a directory.
+    fn refuses_link(&self, path: &str, link: Option<&LinkTarget>) -> bool {
+        let is_false_script = |link: &LinkTarget| path.ends_with(SCRIPT_SUFFIX) && !is_script_source(&link.names);
+        link.is_some_and(|link| is_hidden_target(&link.names) || self.follows_links && is_false_script(link))
     }
 
     fn check_for_link(&self, resolve: ResolveFlags) {
@@ -125,18 +150,18 @@ impl Directory {
         downloads.contain(path, (!self.is_scoped).then(|| Path::new(&self.path)))
     }
 
-    fn report_link(&self, path: &Path) {
+    /// How to serve a link that leads too far.
+    fn fix_for_outside_link(&self) -> &'static str {
+        match self.follows_links {
+            _ if !has_openat2() => OPENAT2_FIX,
+            _ if self.is_internal => "use a relative link within the directory, or add a prefix for the link's target",
+            true => "add the link's target to --file-roots",
+            false => "set files.follow_links, and add the link's target to --file-roots",
+        }
+    }
+
+    fn report_link(&self, path: &Path, fix: &str) {
         if self.link_warnings.allows() {
-            let fix = match self.follows_links {
-                _ if !has_openat2() => OPENAT2_FIX,
-                _ if self.is_internal => {
-                    "use a relative link within the directory, or add a prefix for the link's target"
-                }
-                true => {
-                    "files.follow_links needs a target in --file-roots that has no hidden name, and is PHP only for a script"
-                }
-                false => "set files.follow_links, and add the link's target to --file-roots",
-            };
             tracing::warn!(route = %self.route, path = ?Path::new(&self.path).join(path), fix, "a symbolic link was not followed");
         }
     }
@@ -178,10 +203,8 @@ impl Disk {
     pub(super) async fn kind(&self, shared: &Shared, path: &str) -> Result<Kind, DiskError> {
         let location = [&self.directory.path, path].concat();
         let downloads = self.downloads(shared).await;
-        let opened =
-            self.open_cached(shared, &location, downloads.as_deref(), path.ends_with(SCRIPT_SUFFIX), OFlags::PATH);
-        match opened.map(|found| found.map(|(_, status)| status.kind)) {
-            Ok(Some(kind)) => Ok(kind),
+        match self.open_cached(shared, &location, downloads.as_deref(), OFlags::PATH) {
+            Ok(Some(opened)) if !self.directory.refuses_link(path, opened.link.as_ref()) => Ok(opened.status.kind),
             Ok(None) if !path.is_empty() => Ok(Kind::Missing),
             _ => match Box::pin(self.on_thread(shared, path, Lookup::kind)).await {
                 Err(DiskError::InDownloads) => Ok(Kind::Missing),
@@ -190,16 +213,25 @@ impl Disk {
         }
     }
 
+    /// Where the links of a path lead, if it has any.
+    pub(super) async fn link_target(&self, shared: &Shared, path: &str) -> Result<Option<LinkTarget>, DiskError> {
+        let location = [&self.directory.path, path].concat();
+        match self.open_cached(shared, &location, None, OFlags::PATH) {
+            Ok(found) => Ok(found.and_then(|opened| opened.link)),
+            Err(WouldBlock) => Box::pin(self.on_thread(shared, path, Lookup::link_target)).await,
+        }
+    }
+
     /// Also true for a link that is not followed, and for a path that cannot be looked up.
     pub(super) async fn may_exist(&self, shared: &Shared, path: &str) -> bool {
         let location = [&self.directory.path, path].concat();
-        match self.open_cached(shared, &location, None, false, OFlags::PATH) {
+        match self.open_cached(shared, &location, None, OFlags::PATH) {
             Ok(found) => found.is_some(),
             Err(WouldBlock) => Box::pin(self.on_thread(shared, path, Lookup::exists)).await.unwrap_or(true),
         }
     }
 
-    /// Finds only a regular file that may be served.
+    /// Finds only a regular file that is not one of Roo's own.
     pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<FileLookup, DiskError> {
         let location = [&self.directory.path, path].concat();
         let downloads = self.downloads(shared).await;
@@ -228,8 +260,8 @@ impl Disk {
         }
     }
 
-    /// The names and sizes of a directory's entries, as [`Lookup::list`] gives them.
-    pub(super) async fn list(&self, shared: &Shared, path: &str) -> Result<Vec<(String, u64)>, DiskError> {
+    /// A directory's entries, as [`Lookup::list`] gives them.
+    pub(super) async fn list(&self, shared: &Shared, path: &str) -> Result<Vec<ListedEntry>, DiskError> {
         self.on_thread(shared, path, Lookup::list).await
     }
 
@@ -243,8 +275,8 @@ impl Disk {
         // Any open but `O_PATH` may wait for a network file system. A known file is on a local one.
         let needs_read = known.as_ref().is_some_and(|known| known.content.is_none());
         let flags = if needs_read { FOR_READING } else { OFlags::PATH };
-        let opened = self.open_cached(shared, location, downloads, false, flags)?;
-        let Some((file, status)) = opened else { return Ok(FileLookup::NoSuchPath) };
+        let opened = self.open_cached(shared, location, downloads, flags)?;
+        let Some(Opened { file, status, link }) = opened else { return Ok(FileLookup::NoSuchPath) };
         if status.kind != Kind::File {
             return Ok(FileLookup::NoFile);
         }
@@ -255,8 +287,9 @@ impl Disk {
             None => Body::Disk(Arc::new(OpenFile::new(outside_reserve(file).map_err(|_| WouldBlock)?.into(), true))),
         };
         let (tag, modified) = (known.tag.clone(), known.modified.clone());
-        let file = Representation { body, length: status.length, tag, modified, mtime: status.mtime, encoding: None };
-        Ok(FileLookup::Found(file))
+        let content =
+            Representation { body, length: status.length, tag, modified, mtime: status.mtime, encoding: None };
+        Ok(FileLookup::Found(FoundFile { content, starts_as_php: known.starts_as_php, link: link.map(Box::new) }))
     }
 
     /// `location` starts with the directory. A path in `downloads` is left to the thread, which refuses it.
@@ -265,14 +298,14 @@ impl Disk {
         shared: &Shared,
         location: &str,
         downloads: Option<&DownloadPaths>,
-        is_script: bool,
         flags: OFlags,
-    ) -> Result<Option<(OwnedFd, Status)>, WouldBlock> {
-        let (file, may_have_link) = match self.resolve_cached(&shared.config.file_roots, location, is_script, flags) {
-            Ok(opened) => opened,
-            Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
-            Err(_) => return Err(WouldBlock),
-        };
+    ) -> Result<Option<Opened>, WouldBlock> {
+        let Resolved { file, link, may_have_link } =
+            match self.resolve_cached(&shared.config.file_roots, location, flags) {
+                Ok(opened) => opened,
+                Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
+                Err(_) => return Err(WouldBlock),
+            };
 
         if let Some(downloads) = downloads {
             let hides = |path: &Path| self.directory.hides(downloads, path);
@@ -280,31 +313,25 @@ impl Disk {
                 return Err(WouldBlock);
             }
         }
-        Status::cached(&file).map(|status| Some((file, status))).map_err(|_| WouldBlock)
+        Status::cached(&file).map(|status| Some(Opened { file, status, link })).map_err(|_| WouldBlock)
     }
 
-    /// Also returns whether the path may have a link.
-    fn resolve_cached(
-        &self,
-        roots: &[PathBuf],
-        location: &str,
-        is_script: bool,
-        flags: OFlags,
-    ) -> Result<(OwnedFd, bool), Errno> {
+    fn resolve_cached(&self, roots: &[PathBuf], location: &str, flags: OFlags) -> Result<Resolved, Errno> {
         let (directory, path) = (Path::new(&self.directory.path), &location[self.directory.path.len()..]);
         if !self.directory.has_link.load(Ordering::Relaxed) {
             // A path without links and without `..` cannot leave the directory.
             if !path.contains("..") && is_below_a_root(directory, roots) {
                 match open(CWD, Path::new(location), flags, WITHOUT_LINKS) {
                     Err(Errno::LOOP) => {}
-                    opened => return Ok((opened?, false)),
+                    opened => return Ok(Resolved { file: opened?, link: None, may_have_link: false }),
                 }
             }
             self.directory.check_for_link(WITHOUT_LINKS);
         }
         let directory = open_directory(roots, directory, ResolveFlags::CACHED).map_err(|_| Errno::AGAIN)?;
-        let file = self.directory.open(roots, &directory, (Path::new(path), is_script), flags, ResolveFlags::CACHED)?;
-        Ok((file, true))
+        let (file, link) =
+            self.directory.opened_as(&directory, roots).open(Path::new(path), flags, ResolveFlags::CACHED)?;
+        Ok(Resolved { file, link, may_have_link: true })
     }
 
     async fn on_thread<T: Send + 'static>(

@@ -9,21 +9,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use roo_route::fastcgi::SCRIPT_SUFFIX;
+use roo_route::files::MediaType;
 use roo_route::files::path::{FileTest, ListingFilter};
+use roo_route::files::withheld::{START_BYTES, starts_as_php};
 use rustix::fs::{OFlags, ResolveFlags};
 use rustix::io::Errno;
 
 use super::super::body::SMALL_BYTES_MAX;
 use super::read::read_at;
-use super::{Body, Directory, Kind, OpenFile, Representation, Status};
-use crate::files::directory::{DiskError, FOR_READING, open_directory, real_path};
+use super::{Body, Directory, FoundFile, Kind, OpenFile, Representation, Status};
+use crate::files::directory::{DiskError, FOR_READING, LinkTarget, open_directory, real_path};
 use crate::files::site::entity_tag;
 use crate::net::descriptors::outside_reserve;
 use crate::router::DownloadPaths;
 
 /// A younger file is not cached and has no `Last-Modified`: it may change again within the second, and `Date` lags by up to one.
 const AGE_MIN: Duration = Duration::from_secs(2);
+
+const REFUSED_LINK_FIX: &str =
+    "replace the link with a copy of its target, which has a hidden name, or is no PHP although the link is a script";
 
 /// The magic numbers of ext4, XFS, Btrfs, ZFS, F2FS, bcachefs, tmpfs, overlayfs, SquashFS and EROFS.
 const LOCAL_FILE_SYSTEMS: [u32; 10] = [
@@ -48,6 +52,13 @@ pub(super) struct Lookup {
     downloads: Option<Arc<DownloadPaths>>,
 }
 
+/// A regular file or a directory.
+struct OpenEntry {
+    file: File,
+    metadata: Metadata,
+    link: Option<LinkTarget>,
+}
+
 impl Lookup {
     pub(super) fn new(
         roots: Arc<[PathBuf]>,
@@ -66,13 +77,20 @@ impl Lookup {
     }
 
     pub(super) fn kind(&self, path: &Path) -> Result<Kind, DiskError> {
-        let is_script = path.to_str().is_some_and(|path| path.ends_with(SCRIPT_SUFFIX));
-        let opened = self.open(path, is_script, OFlags::PATH)?;
-        Ok(opened.map_or(Kind::Missing, |(_, metadata)| Status::of(&metadata).kind))
+        let Some(OpenEntry { metadata, link, .. }) = self.open(path, OFlags::PATH)? else { return Ok(Kind::Missing) };
+        if self.directory.refuses_link(&path.to_string_lossy(), link.as_ref()) {
+            self.directory.report_link(path, REFUSED_LINK_FIX);
+            return Ok(Kind::Missing);
+        }
+        Ok(Status::of(&metadata).kind)
+    }
+
+    pub(super) fn link_target(&self, path: &Path) -> Result<Option<LinkTarget>, DiskError> {
+        Ok(self.open(path, OFlags::PATH)?.and_then(|entry| entry.link))
     }
 
     pub(super) fn exists(&self, path: &Path) -> Result<bool, DiskError> {
-        let opened = self.directory.open(&self.roots, &self.opened, (path, false), OFlags::PATH, ResolveFlags::empty());
+        let opened = self.resolve(path, OFlags::PATH);
         Ok(!matches!(opened, Err(Errno::NOENT | Errno::NOTDIR)))
     }
 
@@ -80,9 +98,14 @@ impl Lookup {
     ///
     /// A small file is read at once, and tagged by its content, which is the same on every node. The tag of a large one includes the
     /// time of its last status change, because reproducible builds keep size and modification time.
-    pub(super) fn file(&self, path: &Path) -> Result<Option<(Representation, Option<Status>)>, DiskError> {
+    pub(super) fn file(&self, path: &Path) -> Result<Option<(FoundFile, Option<Status>)>, DiskError> {
         let now = SystemTime::now();
-        let Some((file, metadata)) = self.open_public(path)?.filter(|(_, it)| it.is_file()) else { return Ok(None) };
+        let opened = self.open_public(path)?.filter(|entry| entry.metadata.is_file());
+        let Some(OpenEntry { file, metadata, link }) = opened else { return Ok(None) };
+        let real_name = link.as_ref().map_or_else(|| path.to_string_lossy(), |link| link.names.as_str().into());
+        let starts_as_php =
+            !MediaType::of(&real_name).is_binary() && starts_as_php(&read_at(&file, 0, START_BYTES as u64)?);
+
         let is_local = is_on_local_file_system(&file);
         let mtime = metadata.mtime();
         let (length, tag, body) = if metadata.len() <= SMALL_BYTES_MAX {
@@ -97,7 +120,8 @@ impl Lookup {
         let modified = if_old(mtime, now).filter(|_| mtime > 1);
         let modified = modified.and_then(|time| Some((time, httpdate::fmt_http_date(time).try_into().ok()?)));
         let is_stable = is_local && length == metadata.len() && if_old(metadata.ctime(), now).is_some();
-        let file = Representation { body, length, tag, modified, mtime, encoding: None };
+        let content = Representation { body, length, tag, modified, mtime, encoding: None };
+        let file = FoundFile { content, starts_as_php, link: link.map(Box::new) };
         Ok(Some((file, is_stable.then(|| Status::of(&metadata)))))
     }
 
@@ -108,9 +132,9 @@ impl Lookup {
         })
     }
 
-    fn open_public(&self, path: &Path) -> Result<Option<(File, Metadata)>, DiskError> {
-        let opened = self.open(path, false, FOR_READING)?;
-        let (Some((file, _)), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
+    fn open_public(&self, path: &Path) -> Result<Option<OpenEntry>, DiskError> {
+        let opened = self.open(path, FOR_READING)?;
+        let (Some(OpenEntry { file, .. }), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
         Ok(if is_private(&self.real_path_of(file, path)?, file) { None } else { opened })
     }
 
@@ -119,13 +143,16 @@ impl Lookup {
         real_path(file).or_else(|_| self.real_path(path))
     }
 
+    fn resolve(&self, path: &Path, flags: OFlags) -> Result<(OwnedFd, Option<LinkTarget>), Errno> {
+        self.directory.opened_as(&self.opened, &self.roots).open(path, flags, ResolveFlags::empty())
+    }
+
     /// `None` unless it is a regular file or a directory.
-    fn open(&self, path: &Path, is_script: bool, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
-        let file = match self.directory.open(&self.roots, &self.opened, (path, is_script), flags, ResolveFlags::empty())
-        {
-            Ok(file) => File::from(outside_reserve(file)?),
+    fn open(&self, path: &Path, flags: OFlags) -> Result<Option<OpenEntry>, DiskError> {
+        let (file, link) = match self.resolve(path, flags) {
+            Ok((file, link)) => (File::from(outside_reserve(file)?), link),
             Err(Errno::XDEV) => {
-                self.directory.report_link(path);
+                self.directory.report_link(path, self.directory.fix_for_outside_link());
                 return Ok(None);
             }
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG | Errno::NXIO) => {
@@ -140,7 +167,7 @@ impl Lookup {
         }
 
         let metadata = file.metadata()?;
-        Ok((metadata.is_file() || metadata.is_dir()).then_some((file, metadata)))
+        Ok((metadata.is_file() || metadata.is_dir()).then_some(OpenEntry { file, metadata, link }))
     }
 }
 

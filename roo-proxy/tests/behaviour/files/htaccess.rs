@@ -1,0 +1,138 @@
+//! `.htaccess`, compared with a real Apache.
+
+use std::fs::Permissions;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use roo_test_support::ports::free_address;
+
+use super::*;
+use crate::client::{raw, status};
+use crate::upstream::Upstream;
+
+/// Files that are separated by `---`. They name no loopback address, so the test's client is a stranger.
+const FORMS: &str = include_str!("htaccess_forms.txt");
+
+const NAMES: [&str; 5] = ["readme.txt", "style.css", "debug.log", "dump.sql", "logo.png"];
+
+const MODULES: &str = "mpm_prefork access_compat auth_basic authn_core authn_file authz_core authz_host authz_user \
+    headers rewrite setenvif";
+
+struct Apache {
+    process: Child,
+    address: SocketAddr,
+}
+
+impl Apache {
+    /// Serves the server's directory.
+    async fn start(server: &Server) -> Apache {
+        // Started by root, Apache changes to another user.
+        std::fs::set_permissions(server.directory.path(), Permissions::from_mode(0o755)).unwrap();
+        let address = free_address().unwrap();
+        let top = server.directory.path().display();
+        let load = |name| format!("LoadModule {name}_module /usr/lib/apache2/modules/mod_{name}.so\n");
+        let settings = format!(
+            "{}Listen {address}\nServerName {HOST}\nUser #65534\nGroup #65534\nPidFile {top}/pid\nErrorLog {top}/errors\n\
+             DocumentRoot {top}/www\n<Directory {top}/www>\nAllowOverride All\nRequire all granted\n</Directory>\n",
+            String::from_iter(MODULES.split(' ').map(load))
+        );
+        server.write("../apache.conf", settings.as_bytes());
+
+        let process = Command::new("/usr/sbin/apache2").args(["-X", "-f", &format!("{top}/apache.conf")]).spawn();
+        let mut apache =
+            Apache { process: process.expect("apache2 should be installed: run misc/install.sh test"), address };
+        while tokio::net::TcpStream::connect(address).await.is_err() {
+            assert!(apache.process.try_wait().unwrap().is_none(), "Apache has ended");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        apache
+    }
+}
+
+impl Drop for Apache {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+async fn sends(server: SocketAddr, path: &str) -> bool {
+    status(&raw(server, &format!("GET /{path} HTTP/1.0\r\nHost: {HOST}\r\nUser-Agent: Mozilla/5.0\r\n\r\n")).await)
+        == 200
+}
+
+#[tokio::test]
+async fn a_file_is_sent_if_apache_sends_it_to_a_stranger() {
+    let server = Server::start(&[]);
+    let mut cases = Vec::new();
+    for (number, form) in FORMS.split("---\n").enumerate() {
+        let layouts =
+            [("", form), ("Require all denied", form), ("Deny from all", form), (form, "Require all granted")];
+        for (layout, (outer, inner)) in layouts.into_iter().enumerate() {
+            let directory = format!("{number}-{layout}");
+            server.write(&format!("{directory}/.htaccess"), outer.as_bytes());
+            server.write(&format!("{directory}/inner/.htaccess"), inner.as_bytes());
+            cases.extend(NAMES.map(|name| (format!("{directory}/inner/{name}"), outer, inner)));
+        }
+    }
+    cases.iter().for_each(|(path, ..)| server.write(path, b"content"));
+    server.route(&server.on_disk());
+    let apache = Apache::start(&server).await;
+
+    let mut sent = 0;
+    let mut differences = Vec::new();
+    for (path, outer, inner) in &cases {
+        let expected = sends(apache.address, path).await;
+        sent += usize::from(expected);
+        if sends(server.bench.http, path).await != expected {
+            differences.push(format!("Apache sends {path}: {expected}; {outer:?} above {inner:?}"));
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    assert!((cases.len() / 4..cases.len() * 3 / 4).contains(&sent), "Apache sends {sent} of {}", cases.len());
+}
+
+#[tokio::test]
+async fn every_route_with_a_directory_obeys_and_names_the_rule() {
+    let server = Server::start(&[
+        ("paid/.htaccess", b"\xef\xbb\xbfRequire ip 192.0.2.1\r\n"),
+        ("paid/book.pdf", b"book"),
+        ("paid/index.html", b"index"),
+        ("open/.htaccess", b"<Files *.log>\nRequire all denied\n</Files>"),
+        ("open/a.log", b"log"),
+        ("open/a.txt", b"text"),
+        ("broken/.htaccess", b"Deny everybody"),
+        ("broken/a.txt", b"text"),
+    ]);
+    let application = Upstream::echo("shop").await;
+    let beside_upstream = json!({"to": application.url(), "files": {"root": server.path("")}});
+    for rule in [beside_upstream, json!({"files": {"list": true}})] {
+        server.rules(&server.on_disk(), &[("", rule)]);
+        assert_eq!(outcome(&server.get("/open/a.txt", &[]).await), (200, "text"));
+        for path in ["/paid/book.pdf", "/open/a.log", "/broken/a.txt"] {
+            assert_eq!(outcome(&server.get(path, &[]).await), (404, "file-not-found"), "{path}");
+        }
+        assert!(server.explained("/paid/book.pdf").await.contains("remove the .htaccess file"));
+        assert!(server.explained("/broken/a.txt").await.contains("invalid access directive"));
+    }
+
+    assert_eq!(server.get("/paid/", &[]).await.status, 404);
+    let listing = server.get("/open/", &[]).await;
+    assert!(outcome(&listing).1.contains("a.txt") && !outcome(&listing).1.contains("a.log"));
+}
+
+#[tokio::test]
+async fn a_condition_that_roo_cannot_test_never_grants() {
+    let server = Server::start(&[
+        ("a/.htaccess", b"Require all denied\n<If \"%{TIME_HOUR} -lt 24\">\nRequire all granted\n</If>"),
+        ("a/a.txt", b"a"),
+        ("b/.htaccess", b"<FilesMatch \"(\">\nRequire all denied\n</FilesMatch>"),
+        ("b/a.txt", b"b"),
+    ]);
+    server.route(&server.on_disk());
+    for path in ["/a/a.txt", "/b/a.txt"] {
+        assert_eq!(server.get(path, &[]).await.status, 404, "{path}");
+    }
+}
