@@ -55,7 +55,7 @@ mod watch;
 pub use boolean::parse_bool;
 pub use bootstrap::{BootstrapWait, check_bootstrap, confirm_bootstrap};
 pub use engine::model::Endpoint;
-pub use engine::published::{Publication, Relay, RelayKind, possible_relays};
+pub use engine::published::{Publication, Relay, RelayKind};
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
 pub use installation::{TaskCommands, container_root, task_commands};
@@ -63,8 +63,8 @@ pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
-    Kin, KinError, KinNetwork, Placement, is_in_container, kin, meant, own_ports, placement, proxied_ipv6_ports,
-    publication,
+    Kin, KinError, KinNetwork, Placement, is_in_container, kin, meant, own_ports, placement, possible_relays,
+    proxied_ipv6_ports, publication,
 };
 pub use snapshot::{
     Exposed, LabelRoute, LocalTask, OtherProxy, Outage, OutageCause, OutageSummary, Ports, Problem, ProblemKind, Scale,

@@ -156,6 +156,13 @@ pub fn is_in_container() -> bool {
     own_container().is_some()
 }
 
+/// The addresses from which a relay may connect to this process, as far as they are known without asking Docker. There are
+/// none outside a container, or on the host's network.
+#[must_use]
+pub fn possible_relays() -> Vec<ipnet::IpNet> {
+    if is_in_container() { crate::engine::published::possible_relays() } else { Vec::new() }
+}
+
 /// The ports that this process's container or service publishes, with their relays. `None` outside the daemon's containers,
 /// and on the host's network. Bounded as [`kin`] is.
 ///

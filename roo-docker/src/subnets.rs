@@ -48,6 +48,19 @@ pub(crate) fn default_gateway() -> Option<IpAddr> {
     })
 }
 
+/// The addresses of this container's interfaces, except for loopback.
+pub(crate) fn own_addresses() -> Vec<IpAddr> {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    interfaces.iter().filter(|interface| !interface.is_loopback()).map(if_addrs::Interface::ip).collect()
+}
+
+/// Whether a bridge of Docker or Podman is among the interfaces, as it is for a container on the host's network.
+pub(crate) fn has_engine_bridge() -> bool {
+    let devices = std::fs::read_to_string("/proc/net/dev").unwrap_or_default();
+    let mut names = devices.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
+    names.any(|name| matches!(name, "docker0" | "docker_gwbridge" | "podman0" | "cni-podman0"))
+}
+
 /// Whether there is an IPv6 default route. Docker adds that route with the IPv6 address at which published ports arrive.
 pub(crate) fn has_ipv6_gateway() -> bool {
     std::fs::read_to_string("/proc/net/ipv6_route").unwrap_or_default().lines().any(|line| {

@@ -112,3 +112,4 @@ pub use worker::stream_ports::{StreamPortView, StreamSocket};
 #[cfg(any(test, feature = "fuzz"))]
 #[doc(hidden)]
 pub use server::fuzz;
+pub use worker::admission::relays::Relays;

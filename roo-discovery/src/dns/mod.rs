@@ -30,12 +30,15 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after a socket error, such as too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
+/// Whether a client gets answers.
+pub type ClientFilter = Box<dyn Fn(IpAddr) -> bool + Send + Sync>;
+
 /// Serves DNS until shutdown to the clients that `allows` accepts. The instances at the addresses in `unhealthy` are left out.
 pub async fn serve(
     setup: Setup,
     udp: UdpSocket,
     tcp: TcpListener,
-    allows: fn(IpAddr) -> bool,
+    allows: ClientFilter,
     unhealthy: watch::Receiver<Arc<BTreeSet<SocketAddr>>>,
 ) {
     let server = Arc::new(Server { registry: setup.registry, allows, unhealthy });
@@ -48,7 +51,7 @@ pub async fn serve(
 
 struct Server {
     registry: Registry,
-    allows: fn(IpAddr) -> bool,
+    allows: ClientFilter,
     unhealthy: watch::Receiver<Arc<BTreeSet<SocketAddr>>>,
 }
 

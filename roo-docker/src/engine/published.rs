@@ -1,12 +1,16 @@
 //! The ports that reach this container from outside, and those on which Docker hides the clients' addresses.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 
 use ipnet::IpNet;
 use serde_json::Value;
 
 use super::{Engine, EngineError, SERVICE_NAME};
 use crate::subnets;
+
+/// Podman creates this file in its containers.
+const PODMAN_MARK: &str = "/run/.containerenv";
 
 /// Depending on its release and its operating system, Docker Desktop connects from here or from the container's gateway.
 const DESKTOP_HOST: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 65, 1));
@@ -38,16 +42,38 @@ pub enum RelayKind {
     Ipv6,
     /// The port forwarding of rootless Docker. The default one hides all clients.
     Rootless,
+    /// The port forwarding of rootless Podman, which connects from the container's own address.
+    RootlessPodman,
     /// Docker Desktop's virtual machine, which hides all clients.
     Desktop,
     /// OrbStack's virtual machine, which hides all clients.
     OrbStack,
 }
 
-/// The addresses from which a relay may connect to this container, as far as they are known without asking Docker.
-#[must_use]
-pub fn possible_relays() -> Vec<IpNet> {
-    subnets::default_gateway().into_iter().chain([DESKTOP_HOST]).map(IpNet::from).collect()
+/// [`crate::possible_relays`] for a process in a container.
+pub(crate) fn possible_relays() -> Vec<IpNet> {
+    if subnets::has_engine_bridge() {
+        return Vec::new();
+    }
+
+    let mut sources = RelayKind::Desktop.sources();
+    if Path::new(PODMAN_MARK).exists() {
+        sources.extend(RelayKind::RootlessPodman.sources());
+    }
+    sources
+}
+
+impl RelayKind {
+    /// The addresses from which a relay other than the routing mesh connects.
+    fn sources(self) -> Vec<IpNet> {
+        let gateway = subnets::default_gateway().into_iter();
+        let addresses = match self {
+            RelayKind::RootlessPodman => subnets::own_addresses(),
+            RelayKind::Desktop => gateway.chain([DESKTOP_HOST]).collect(),
+            _ => gateway.collect(),
+        };
+        addresses.into_iter().map(IpNet::from).collect()
+    }
 }
 
 impl Publication {
@@ -81,10 +107,12 @@ impl Publication {
         self.relays.iter().all(|relay| !relay.targets.is_empty())
     }
 
-    /// The TCP ports of the container that are published, but to which no relay forwards.
-    pub fn direct_tcp_ports(&self) -> impl Iterator<Item = u16> {
-        let is_relayed = |port: u16| self.relays.iter().any(|relay| relay.includes(port, "tcp"));
-        tcp_ports(&self.targets).filter(move |port| !is_relayed(*port))
+    /// The ports of the container that are published, but to which no relay forwards, neither TCP nor UDP.
+    pub fn direct_ports(&self) -> impl Iterator<Item = u16> {
+        let is_relayed =
+            |port| self.relays.iter().any(|relay| relay.includes(port, "tcp") || relay.includes(port, "udp"));
+        let ports = self.targets.iter().filter_map(|target| target.split('/').next()?.parse().ok());
+        ports.filter(move |port| !is_relayed(*port))
     }
 
     /// The relays that hide the clients of some ports.
@@ -107,7 +135,7 @@ impl Relay {
         self.kind
     }
 
-    /// Where its connections come from: the gateway's address, or the ingress network, which has an address for each machine.
+    /// Where its connections come from: the gateway's address, the container's own, or the ingress network, which has an address for each machine.
     #[must_use]
     pub fn source(&self) -> IpNet {
         self.source
@@ -159,17 +187,17 @@ impl Engine {
 
         // `docker inspect` does not show a task's addresses on `docker_gwbridge`, so the kernel is asked.
         let targets = public_targets(container, |_| true);
-        let Some(gateway) = subnets::default_gateway().filter(|_| !targets.is_empty()) else { return Ok(relays) };
-
-        if let Some(kind) = self.port_forwarding().await? {
-            let sources = [Some(gateway), (kind == RelayKind::Desktop).then_some(DESKTOP_HOST)].into_iter().flatten();
-            relays.extend(sources.map(|source| Relay { kind, source: source.into(), targets: targets.clone() }));
+        if targets.is_empty() || subnets::default_gateway().is_none() {
             return Ok(relays);
         }
 
-        let targets = public_targets(container, IpAddr::is_ipv6);
-        if !targets.is_empty() && !subnets::has_ipv6_gateway() {
-            relays.push(Relay { kind: RelayKind::Ipv6, source: gateway.into(), targets });
+        let (kind, targets) = match self.port_forwarding().await? {
+            Some(kind) => (kind, targets),
+            None if subnets::has_ipv6_gateway() => return Ok(relays),
+            None => (RelayKind::Ipv6, public_targets(container, IpAddr::is_ipv6)),
+        };
+        if !targets.is_empty() {
+            relays.extend(kind.sources().into_iter().map(|source| Relay { kind, source, targets: targets.clone() }));
         }
         Ok(relays)
     }
@@ -181,13 +209,13 @@ impl Engine {
             info => info?,
         };
         let is_rootless = items(&info["SecurityOptions"]).any(|option| option == "name=rootless");
-        // Rootless Podman forwards from other addresses than the gateway's, and Docker's fixes do not apply to it.
         let is_podman = info.get("BuildahVersion").is_some();
 
         Ok(match info["OperatingSystem"].as_str().unwrap_or_default() {
             name if name.starts_with("Docker Desktop") => Some(RelayKind::Desktop),
             name if name.starts_with("OrbStack") => Some(RelayKind::OrbStack),
-            _ => (is_rootless && !is_podman).then_some(RelayKind::Rootless),
+            _ if is_podman => is_rootless.then_some(RelayKind::RootlessPodman),
+            _ => is_rootless.then_some(RelayKind::Rootless),
         })
     }
 
@@ -234,7 +262,9 @@ impl Engine {
 /// The ports that other machines can reach, at an address of the host that is `selected`.
 fn public_targets(container: &Value, selected: fn(&IpAddr) -> bool) -> Vec<String> {
     let is_public = |binding: &Value| {
-        let address = binding["HostIp"].as_str().and_then(|text| text.parse::<IpAddr>().ok());
+        // Podman writes no address for all addresses.
+        let text = binding["HostIp"].as_str().map(|text| if text.is_empty() { "0.0.0.0" } else { text });
+        let address = text.and_then(|text| text.parse::<IpAddr>().ok());
         address.is_some_and(|address| selected(&address) && !address.is_loopback())
     };
     let ports = entries(&container["NetworkSettings"]["Ports"]);

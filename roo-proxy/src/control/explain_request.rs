@@ -194,7 +194,7 @@ impl Control {
 
         let listener = self.0.listener_for(asked.scheme, asked.port.unwrap_or(asked.scheme.default_port()));
         let request = asked.head();
-        let client = || asked.client.map(|ip| self.0.admission.client(ip));
+        let client = || asked.client.map(|ip| self.0.client_of_request(ip, &request.fields, false));
         if asked.scheme == Scheme::Http
             && is_unknown_challenge(&self.0, listener, (&asked.host, asked.port), &request.path)
         {

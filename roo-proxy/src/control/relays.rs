@@ -5,25 +5,23 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::Control;
-use crate::net::client_address::relay_rule;
 use crate::worker::admission::relays::Relays;
 
 impl Control {
     /// Swaps the addresses from which relays connect. Such an address matches a list that grants something only if the list
-    /// names exactly that address, or everybody. `direct_ports` are the TCP ports that are published without a relay.
+    /// names exactly that address, or everybody. `direct_ports` are the ports that are published without a relay.
     pub fn set_relays(&self, sources: Vec<IpNet>, direct_ports: Vec<u16>) {
         self.0.admission.relays.known.store(Relays { sources, direct_ports });
     }
 
-    /// Whether a connection from `peer` to the local TCP port `port` may be that of a stranger behind a relay.
+    /// Whether a connection from `peer` to the local port `port` may be that of a stranger behind a relay.
     pub fn is_relayed(&self, peer: IpAddr, port: u16) -> bool {
         self.0.admission.relays.may_forward(peer, port)
     }
 
     /// If `client` is a relay, a sentence that says which lists it matches.
     pub fn explain_relay(&self, client: IpAddr) -> Option<String> {
-        let client = self.0.admission.client(client);
-        client.is_relay.then(|| relay_rule(client.ip, "an allow list"))
+        self.0.admission.client(client).rule("an allow list")
     }
 
     /// Whether an HTTP route has had a request in the last hour from a relay with one address that is not a trusted proxy.

@@ -20,6 +20,20 @@ pub(crate) fn behind(fields: &Fields<'_>, is_trusted: impl Fn(IpAddr) -> bool) -
     nearest
 }
 
+/// The last address that the client itself has sent in `X-Forwarded-For`, or `0.0.0.0` if that is no address. If a trusted
+/// proxy has passed the request on, it stands before the [client's own](behind).
+pub(crate) fn named_by_client(
+    fields: &Fields<'_>,
+    is_passed_on: bool,
+    is_trusted: impl Fn(IpAddr) -> bool,
+) -> Option<IpAddr> {
+    let mut addresses = fields.of_kind(Kind::XForwardedFor).flat_map(items).rev().map(address);
+    if is_passed_on {
+        addresses.find(|address| !address.is_some_and(&is_trusted))?;
+    }
+    addresses.next().map(|address| address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()))
+}
+
 /// An address, as some write it with a port or in brackets.
 fn address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?;

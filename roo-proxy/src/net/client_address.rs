@@ -1,10 +1,12 @@
 //! A client's address, as the lists that grant something see it.
 //!
-//! A *relay*, such as Docker's userland proxy, forwards visitors from a private address of its own. So the address of a relay
-//! matches such a list only if the list names exactly that address, or everybody. For the relay 172.18.0.1:
+//! A private address may stand for somebody else. Such an address matches a list in any case if the list names exactly that
+//! address, or everybody. Otherwise:
 //!
-//! - No match: `172.16.0.0/12`.
-//! - Match: `172.16.0.0/12, 172.18.0.1`, and `0.0.0.0/0`.
+//! - A *relay*, such as Docker's userland proxy, hides its visitors, so it matches no network. The relay 172.18.0.1 does not
+//!   match `172.16.0.0/12`, but `172.16.0.0/12, 172.18.0.1` and `0.0.0.0/0`.
+//! - A proxy that `--trusted-proxies` lacks names its visitor in `X-Forwarded-For`, so the list must have both addresses.
+//!   The header may be forged, but it can only take something away.
 //!
 //! Deny lists and bans compare [`ClientAddress::ip`], like any other address.
 
@@ -20,6 +22,15 @@ const LOG_INTERVAL: Duration = Duration::from_mins(10);
 #[derive(Clone, Copy)]
 pub(crate) struct ClientAddress {
     /// Canonical, so never an IPv4-mapped address.
+    pub(crate) ip: IpAddr,
+    pub(crate) is_relay: bool,
+    /// The last address in the client's own `X-Forwarded-For`, if the client is private and no trusted proxy.
+    pub(crate) visitor: Option<Visitor>,
+}
+
+/// The client of a proxy that is not trusted.
+#[derive(Clone, Copy)]
+pub(crate) struct Visitor {
     pub(crate) ip: IpAddr,
     pub(crate) is_relay: bool,
 }
@@ -54,28 +65,61 @@ impl Grant {
 
 impl ClientAddress {
     /// Whether `list` grants something to this client.
-    pub(crate) fn is_in(self, grant: Grant, list: impl IntoIterator<Item: Borrow<IpNet>>) -> bool {
-        let networks = list.into_iter().map(|network| *network.borrow());
-        let mut containing = networks.filter(|network| network.contains(&self.ip)).peekable();
-        let is_contained = containing.peek().is_some();
-        let is_named = || containing.any(|network| [0, network.max_prefix_len()].contains(&network.prefix_len()));
-        is_contained && self.passes(grant, is_named)
+    pub(crate) fn is_in(self, grant: Grant, list: impl IntoIterator<Item: Borrow<IpNet>> + Clone) -> bool {
+        let containing =
+            |ip| list.clone().into_iter().map(|it| *it.borrow()).filter(move |it: &IpNet| it.contains(&ip));
+        let is_name = |network: IpNet| [0, network.max_prefix_len()].contains(&network.prefix_len());
+        self.is_granted(grant, |ip: IpAddr| containing(ip).next().is_some(), |ip| containing(ip).any(is_name))
     }
 
-    /// Whether a list that contains the address grants something. `is_named` is whether it has that single address, or everybody.
-    pub(crate) fn passes(self, grant: Grant, is_named: impl FnOnce() -> bool) -> bool {
-        let passes = !self.is_relay || is_named();
+    /// The same for any kind of list. `names` is whether it has that single address, or everybody.
+    pub(crate) fn is_granted(
+        self,
+        grant: Grant,
+        contains: impl Fn(IpAddr) -> bool,
+        names: impl Fn(IpAddr) -> bool,
+    ) -> bool {
+        if !contains(self.ip) {
+            return false;
+        }
+        if !self.stands_for_others() || names(self.ip) {
+            return true;
+        }
+
+        let is_listed = |visitor: Visitor| contains(visitor.ip) && (!visitor.is_relay || names(visitor.ip));
+        let passes = !self.is_relay && self.visitor.is_some_and(is_listed);
         if !passes {
             self.log_mismatch(grant);
         }
         passes
     }
 
+    /// Whether the request may be that of somebody with another address.
+    pub(crate) fn stands_for_others(self) -> bool {
+        self.is_relay || self.visitor.is_some()
+    }
+
+    /// The rule by which `list` treats an address that stands for others, and its opt-out. It is for the log and for
+    /// `roo route explain`.
+    pub(crate) fn rule(self, list: &str) -> Option<String> {
+        let ip = self.ip;
+        match self.visitor {
+            _ if self.is_relay => Some(relay_rule(ip, list)),
+            Some(Visitor { ip: visitor, .. }) => Some(format!(
+                "{ip} forwards the request for {visitor} (X-Forwarded-For), so {list} must admit both addresses; \
+                 if {ip} is your proxy, add it to --trusted-proxies, or else add the single address {ip} to the list"
+            )),
+            None => None,
+        }
+    }
+
     #[cold]
     fn log_mismatch(self, grant: Grant) {
         static THROTTLES: [LogThrottle; Grant::COUNT] = [const { LogThrottle::new(LOG_INTERVAL) }; Grant::COUNT];
-        if THROTTLES[grant as usize].allows() {
-            tracing::warn!("{}", relay_rule(self.ip, grant.name()));
+        if THROTTLES[grant as usize].allows()
+            && let Some(rule) = self.rule(grant.name())
+        {
+            tracing::warn!("{rule}");
         }
     }
 }
@@ -83,7 +127,7 @@ impl ClientAddress {
 /// The rule for the relay at `ip` and its opt-out, for the log and for `roo route explain`.
 pub(crate) fn relay_rule(ip: IpAddr, list: &str) -> String {
     format!(
-        "{ip} is Docker's relay, which hides the addresses of visitors, so it matches no wider network in {list}; \
+        "{ip} may be Docker's relay, which hides the addresses of visitors, so it matches no wider network in {list}; \
          if no stranger can come that way, add the single address {ip} there"
     )
 }

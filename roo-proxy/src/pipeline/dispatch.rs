@@ -42,12 +42,14 @@ const FROM_A_PAGE: Refusal = Refusal {
 const OUTSIDER: Refusal = Refusal {
     status: StatusCode::FORBIDDEN,
     reason: "client-denied",
-    message: "the dispatch listener refuses public addresses and Docker's relays; give the service a route",
+    message: "the dispatch listener refuses public addresses, also in X-Forwarded-For, and Docker's relays; give the service a route",
 };
 
 #[inline(never)]
 pub(super) fn route(client: &Client, request: &Request<'_>) -> Result<RouteAction, Failure> {
-    if !client.worker.shared.admission.may_dispatch(&client.peer.ends) {
+    let shared = &client.worker.shared;
+    let visitor = shared.client_of_request(client.peer.ends.source.ip(), &request.fields, false).visitor;
+    if !shared.admission.may_dispatch(&client.peer.ends, visitor) {
         return Err(Failure::Policy(&OUTSIDER));
     }
 

@@ -12,7 +12,7 @@ use roo_route::policy::{HealthProbe, duration_text};
 
 use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
-use crate::net::client_address::{ClientAddress, relay_rule};
+use crate::net::client_address::ClientAddress;
 use crate::router::Entry;
 use crate::router::admitted_by::AdmittedBy;
 use crate::router::conditions::MatchInput;
@@ -84,14 +84,16 @@ impl<'a> Explainer<'a> {
             admission: &shared.admission,
             request,
             url,
-            client: client.map(|ip| shared.admission.client(ip)),
+            client: client.map(|ip| shared.client_of_request(ip, &request.fields, false)),
             effects: Vec::new(),
             response_effects: Vec::new(),
             reply: None,
             forwarded: Ok(Some(url.target.to_owned())),
         };
-        if let Some(relay) = explainer.client.filter(|client| client.is_relay) {
-            explainer.effect("client", relay_rule(relay.ip, "an allow list, `match.clients` or `except`"));
+        if let Some(rule) =
+            explainer.client.and_then(|client| client.rule("an allow list, `match.clients` or `except`"))
+        {
+            explainer.effect("client", rule);
         }
         for policy in policies::of(entry, &shared.config).into_iter().flatten() {
             policy.explain(&mut explainer);

@@ -7,8 +7,8 @@ use crate::net::client_address::{ClientAddress, Grant};
 
 /// Whether the client is in a network of `exceptions`. Its address is looked up only if there is such a network.
 pub(crate) fn excepts_client(exceptions: &Exceptions, client: &dyn Fn() -> Option<ClientAddress>) -> bool {
-    let mut networks = exceptions.items.iter().filter_map(Exception::network).peekable();
-    networks.peek().and_then(|_| client()).is_some_and(|client| client.is_in(Grant::Except, networks))
+    let networks = exceptions.items.iter().filter_map(Exception::network);
+    networks.clone().next().and_then(|_| client()).is_some_and(|client| client.is_in(Grant::Except, networks))
 }
 
 /// Why a TCP or UDP route refuses a client. The client lists are skipped if its address is not known.

@@ -74,7 +74,9 @@ impl Client {
 
     /// The same for address lists.
     pub(crate) fn address(&self, request: &Request<'_>) -> ClientAddress {
-        self.worker.shared.admission.client(self.ip(request))
+        let forwarded = self.forwarded_ip(request);
+        let ip = forwarded.unwrap_or_else(|| self.peer.ends.source.ip());
+        self.worker.shared.client_of_request(ip, &request.fields, forwarded.is_some())
     }
 
     /// Whether a trusted proxy forwards the request for a banned client. Other clients' connections are closed instead.

@@ -246,3 +246,12 @@ async fn a_relay_reaches_no_service_unless_the_port_is_published_without_a_relay
         assert!(is_served(RELAY).await, "{address}");
     }
 }
+
+#[tokio::test]
+async fn a_program_on_the_same_machine_may_pass_on_the_address_of_its_visitor() {
+    let (bench, dispatch) = start();
+    let shop = Upstream::echo("shop").await;
+    register(&bench.control, &[("shop", shop.address)]);
+    let request = "GET /shop/ HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 192.0.2.7\r\nConnection: close\r\n\r\n";
+    assert!(exchange(NEIGHBOUR, dispatch, request).await.starts_with("HTTP/1.1 200"));
+}

@@ -43,7 +43,11 @@ pub(crate) async fn exchange(source: IpAddr, server: SocketAddr, text: &str) -> 
     String::from_utf8_lossy(&received).into_owned()
 }
 
-const REQUEST: &str = "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: 192.0.2.7\r\nConnection: close\r\n\r\n";
+const REQUEST: &str = "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
+
+fn forwarded_for(addresses: &str) -> String {
+    REQUEST.replace("Connection", &format!("X-Forwarded-For: {addresses}\r\nConnection"))
+}
 
 /// The statuses that the relay and its neighbour get.
 async fn statuses(bench: &Bench, request: &str) -> [u16; 2] {
@@ -56,32 +60,73 @@ fn respond(status: u16, mut fields: Value) -> Value {
     fields
 }
 
+/// Sets each kind of list that grants something in turn. `check` gets the status of a client that is not in the list.
+async fn for_each_grant(bench: &Bench, list: &[&str], check: impl AsyncFn(u16, &str)) {
+    bench.control.set_address_lists([("lan".to_owned(), networks(list))]);
+    let open = || respond(200, json!({}));
+    let login = json!({"hosts": "*", "except": networks(list).iter().map(IpNet::to_string).collect::<Vec<_>>(),
+        "auth": {"basic": ANN}});
+    let listing = json!({"hosts": "*", "allow_clients": list});
+
+    for (policy, route, named, refused) in [
+        (None, respond(200, json!({"allow_clients": list})), None, 403),
+        (None, respond(200, json!({"allow_lists": ["lan"]})), None, 403),
+        (None, respond(200, json!({"maintenance": {"allow_clients": list}})), None, 503),
+        (None, respond(202, json!({})), Some(respond(200, json!({"match": {"clients": list}}))), 202),
+        (None, open(), Some(respond(403, json!({"match": {"not": {"clients": list}}}))), 403),
+        (Some(login), open(), None, 401),
+        (Some(listing), open(), None, 403),
+    ] {
+        let case = format!("{policy:?} {route} {named:?}");
+        let policies = Vec::from_iter(policy.map(|policy| ("p", policy)));
+        let mut routes = vec![("a.test:http", route)];
+        routes.extend(named.map(|route| ("a.test:http/;named", route)));
+        bench.control.set_routes(table(&policies, &routes));
+        check(refused, &case).await;
+    }
+}
+
 #[tokio::test]
 async fn a_list_of_a_route_grants_a_relay_nothing_unless_it_names_the_relay_or_everybody() {
     let bench = start(Config::default());
     for (list, is_granted) in LISTS {
-        bench.control.set_address_lists([("lan".to_owned(), networks(list))]);
-        let open = || respond(200, json!({}));
-        let login = json!({"hosts": "*", "except": networks(list).iter().map(IpNet::to_string).collect::<Vec<_>>(),
-            "auth": {"basic": ANN}});
-        let listing = json!({"hosts": "*", "allow_clients": list});
-
-        for (policy, route, named, refused) in [
-            (None, respond(200, json!({"allow_clients": list})), None, 403),
-            (None, respond(200, json!({"allow_lists": ["lan"]})), None, 403),
-            (None, respond(200, json!({"maintenance": {"allow_clients": list}})), None, 503),
-            (None, respond(202, json!({})), Some(respond(200, json!({"match": {"clients": list}}))), 202),
-            (None, open(), Some(respond(403, json!({"match": {"not": {"clients": list}}}))), 403),
-            (Some(login), open(), None, 401),
-            (Some(listing), open(), None, 403),
-        ] {
-            let case = format!("{policy:?} {route} {named:?}");
-            let policies = Vec::from_iter(policy.map(|policy| ("p", policy)));
-            let mut routes = vec![("a.test:http", route)];
-            routes.extend(named.map(|route| ("a.test:http/;named", route)));
-            bench.control.set_routes(table(&policies, &routes));
+        for_each_grant(&bench, list, async |refused, case| {
             assert_eq!(statuses(&bench, REQUEST).await, [if is_granted { 200 } else { refused }, 200], "{case}");
-        }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_that_is_not_trusted_passes_only_with_a_listed_visitor() {
+    let bench = start(Config::default());
+    let cases: [(&[&str], &str, bool); 9] = [
+        (&[RANGE], "192.0.2.7", false),
+        (&[RANGE], "127.18.0.7, 192.0.2.7", false),
+        (&[RANGE], "unknown", false),
+        (&[RANGE], "127.18.0.1", false),
+        (&["192.0.2.7"], "192.0.2.7", false),
+        (&[RANGE], "192.0.2.7, 127.18.0.7", true),
+        (&[RANGE, "192.0.2.0/24"], "192.0.2.7", true),
+        (&[RANGE, "127.18.0.9"], "192.0.2.7", true),
+        (&["0.0.0.0/0"], "2001:db8::1", true),
+    ];
+    for (list, visitor, is_granted) in cases {
+        for_each_grant(&bench, list, async |refused, case| {
+            let status = status(&exchange(NEIGHBOUR, bench.http, &forwarded_for(visitor)).await);
+            assert_eq!(status, if is_granted { 200 } else { refused }, "{visitor} {case}");
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_trusted_proxy_may_have_an_untrusted_one_in_front() {
+    let bench = start(Config { trusted_proxies: vec![NEIGHBOUR.into()], ..Config::default() });
+    let route = respond(200, json!({"allow_clients": ["10.0.0.0/8"]}));
+    bench.control.set_routes(table(&[], &[("a.test:http", route)]));
+    for (addresses, expected) in [("10.0.0.5", 200), ("10.0.0.7, 10.0.0.5", 200), ("192.0.2.7, 10.0.0.5", 403)] {
+        assert_eq!(statuses(&bench, &forwarded_for(addresses)).await[1], expected, "{addresses}");
     }
 }
 
@@ -117,10 +162,14 @@ async fn a_relay_claims_an_address_only_if_the_list_of_proxies_names_it() {
         fetched.control.set_listed_proxies(networks(list));
         for bench in [configured, fetched] {
             bench.control.set_routes(routes());
-            assert_eq!(statuses(&bench, REQUEST).await, [if is_granted { 200 } else { 403 }, 200], "{list:?}");
+            assert_eq!(
+                statuses(&bench, &forwarded_for("192.0.2.7")).await,
+                [if is_granted { 200 } else { 403 }, 200],
+                "{list:?}"
+            );
 
             // A proxy in a neighbouring container has got the request from the relay.
-            let passed_on = REQUEST.replace("192.0.2.7", &format!("192.0.2.7, {RELAY}"));
+            let passed_on = forwarded_for(&format!("192.0.2.7, {RELAY}"));
             assert_eq!(statuses(&bench, &passed_on).await[1], if is_granted { 200 } else { 403 }, "{list:?}");
         }
 
@@ -143,5 +192,18 @@ async fn explain_names_the_rule_and_its_opt_out() {
             explained.contains("Docker's relay") && explained.contains("add the single address 127.18.0.1"),
             "{explained}"
         );
+    }
+}
+
+#[tokio::test]
+async fn explain_names_the_opt_out_for_a_proxy_that_is_not_trusted() {
+    let bench = start(Config::default());
+    let mut request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
+    request.client = Some(NEIGHBOUR);
+    request.headers.push(("X-Forwarded-For".to_owned(), "192.0.2.7".to_owned()));
+    for fields in [json!({"allow_clients": [RANGE]})] {
+        bench.control.set_routes(table(&[], &[("a.test:http", respond(200, fields))]));
+        let explained = json!(bench.control.explain(&request).await).to_string();
+        assert!(explained.contains("add it to --trusted-proxies"), "{explained}");
     }
 }

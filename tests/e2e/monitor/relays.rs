@@ -11,8 +11,9 @@ use crate::docker::daemon::{Daemon, State, isolated};
 use crate::openings::run;
 use crate::support::api::{request, send};
 use crate::support::cluster::{Node, Start};
-use crate::support::context::Context;
+use crate::support::context::{Context, roo_bin};
 use crate::support::docker::Answer;
+use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, cli, ensure};
 
@@ -35,8 +36,14 @@ fn own_container(ports: &[(u16, &str)]) -> Value {
     })
 }
 
-/// Starts a node that takes itself for [`own_container`]. The default route ends in the test's own namespace.
+/// Starts a node that takes itself for [`own_container`].
 async fn start(context: &Context, daemon: &Daemon, flags: &[&str]) -> Result<Node> {
+    enter_container(context).await?;
+    restart(context, daemon, flags).await
+}
+
+/// The default route ends in the test's own namespace.
+async fn enter_container(context: &Context) -> Result<()> {
     let directory = context.path(&"c0".repeat(32));
     shell(&format!(
         "mkdir '{0}'; touch '{0}/hosts'; mount --bind '{0}/hosts' /etc/hosts
@@ -44,15 +51,18 @@ async fn start(context: &Context, daemon: &Daemon, flags: &[&str]) -> Result<Nod
         ip addr add 172.18.0.2/16 dev eth0; ip route add default via {GATEWAY}; ip addr add {GATEWAY}/32 dev lo",
         directory.display()
     ))
-    .await?;
-    restart(context, daemon, flags).await
+    .await
 }
 
-/// The same in a container that is set up already.
+/// Starts a node in a container that is set up already.
 async fn restart(context: &Context, daemon: &Daemon, flags: &[&str]) -> Result<Node> {
+    start_with(context, &[&daemon.args(), flags].concat()).await
+}
+
+async fn start_with(context: &Context, flags: &[&str]) -> Result<Node> {
     let start = Start::new(context, "node").raft(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6300)));
     let start = start.args(["--advertise", "127.0.0.1:6300"]).http(80).https(443).api(6299).secret()?;
-    let mut node = start.args(FEW_CONNECTIONS).args(daemon.args()).args(flags.iter().copied()).spawn().await?;
+    let mut node = start.args(FEW_CONNECTIONS).args(flags.iter().copied()).spawn().await?;
     node.api.address.set_ip(Ipv4Addr::LOCALHOST.into());
     node.ready().await?;
     Ok(node)
@@ -271,6 +281,85 @@ async fn compose_must_publish_the_ports_of_routes() -> Result<()> {
         run(&node, "route add *:8000:udp 127.0.0.1:9").await?;
         diagnosed(&node, &SKIP, &["warning port 0.0.0.0:8000", "warning port 0.0.0.0:8001"]).await?;
         Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn rootless_podman_connects_from_the_containers_own_address() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = standalone(&context, &[(80, "")])?;
+        let node = start(&context, &daemon, &[]).await?;
+        run(&node, ADD_SITE).await?;
+        gets(NEIGHBOUR, 200).await?;
+
+        // In these tests, the neighbour's address is the container's own.
+        daemon
+            .answer("/info", Answer::json(&json!({ "BuildahVersion": "1.39", "SecurityOptions": ["name=rootless"] })));
+        doctor(&node, &SKIP).await?;
+        gets(NEIGHBOUR, 403).await?;
+        diagnosed(&node, &SKIP, &[&format!("warning ingress {}/podman/visitors", id(&node).await?)]).await?;
+
+        daemon.answer("/info", Answer::json(&json!({ "BuildahVersion": "1.39" })));
+        doctor(&node, &SKIP).await?;
+        gets(NEIGHBOUR, 200).await
+    })
+    .await
+}
+
+/// Whether a query from `client` gets the address of the service `shop`.
+async fn resolves(client: Ipv4Addr, port: u16) -> Result<bool> {
+    let socket = tokio::net::UdpSocket::bind((client, 0)).await?;
+    socket.send_to(b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x04shop\x07service\x03roo\0\0\x01\0\x01", (client, port)).await?;
+    let mut response = [0; 512];
+    tokio::time::timeout(std::time::Duration::from_secs(10), socket.recv(&mut response)).await??;
+    Ok(response[7] > 0)
+}
+
+/// The API, DNS and dispatch on these ports serve the neighbour, and refuse the gateway.
+async fn only_the_neighbour_reaches_services(api: u16, dns: u16, dispatch: u16) -> Result<()> {
+    let status = async |client: Ipv4Addr, port: u16, path: &str| -> Result<u16> {
+        Ok(send((client, port).into(), request(Method::GET, "roo", path, "")).await?.status.as_u16())
+    };
+    until("the neighbour is served", async || {
+        ensure!(status(NEIGHBOUR, dispatch, "/shop/").await? == 200);
+        ensure!(status(NEIGHBOUR, api, "/v1/discoveries").await? == 200 && resolves(NEIGHBOUR, dns).await?);
+        Ok(())
+    })
+    .await?;
+
+    assert_eq!(status(GATEWAY, dispatch, "/shop/").await?, 403);
+    // Lobby's API answers 403 for a missing token.
+    assert_eq!(status(GATEWAY, api, "/v1/discoveries").await?, 403);
+    assert!(!resolves(GATEWAY, dns).await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_docker_the_gateway_is_a_relay_on_every_listener_of_a_node_and_an_agent() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        enter_container(&context).await?;
+        let shop = Upstream::saying("shop").await?;
+        let service = format!("shop={}", shop.address);
+        let flags = ["--register", &service, "--dns-listen", "0.0.0.0:53", "--dispatch", "0.0.0.0:1234"];
+
+        let mut node = start_with(&context, &flags).await?;
+        run(&node, ADD_SITE).await?;
+        gets(NEIGHBOUR, 200).await?;
+        assert_eq!(status_from(GATEWAY).await?, 403);
+        only_the_neighbour_reaches_services(6299, 53, 1234).await?;
+        node.stop().await?;
+
+        let mut agent = Command::new(roo_bin());
+        let _agent = agent.args(["agent", "--listen", "0.0.0.0:1313"]).args(flags).kill_on_drop(true).spawn()?;
+        only_the_neighbour_reaches_services(1313, 53, 1234).await?;
+
+        // On the host's network, the gateway is the LAN's router.
+        shell("ip link add docker0 type veth peer name other").await?;
+        let _node = start_with(&context, &[]).await?;
+        gets(GATEWAY, 200).await
     })
     .await
 }

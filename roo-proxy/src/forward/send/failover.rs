@@ -48,7 +48,8 @@ impl Sending<'_> {
         let Some(rules) = self.route.key.as_ref().and_then(|key| routes.rules_of(&key.origin)) else { return false };
 
         let ip = self.outgoing.behind.unwrap_or_else(|| self.outgoing.peer.ends.source.ip());
-        let client = || Some(self.worker.shared.admission.client(ip));
+        let fields = &self.outgoing.request.fields;
+        let client = || Some(self.worker.shared.client_of_request(ip, fields, self.outgoing.behind.is_some()));
         rules.index().guards_standby(self.route, &MatchInput::new(self.outgoing.request, &client))
     }
 

@@ -114,7 +114,7 @@ impl Record {
             || Some(state.client_rules.iter().find_map(|rule| rule.refusal(&shared.admission, client))?.reason);
         let refusal = shared.refuses_banned(client.ip).then_some(BANNED.reason);
         // Only the ports that dispatch has opened have no rule.
-        let is_outsider = entry.key.is_none() && !shared.admission.may_dispatch(&ends);
+        let is_outsider = entry.key.is_none() && !shared.admission.may_dispatch(&ends, None);
         let refusal = refusal.or(is_outsider.then_some(CLIENT_DENIED.reason));
         let refusal = refusal.or_else(|| stream_refusal(&entry.route, Some(client))).or_else(by_rules);
         let refusal = refusal.or(is_full.then_some(TOO_MANY));

@@ -18,9 +18,11 @@ use roo_util::LogThrottle;
 
 use super::shared::Shared;
 use super::versioned::Snapshot;
+use crate::codec::Fields;
 use crate::codec::proxy_protocol::Ends;
 use crate::map::Map;
-use crate::net::client_address::{ClientAddress, Grant, is_private_address};
+use crate::message::client_ip::named_by_client;
+use crate::net::client_address::{ClientAddress, Grant, Visitor, is_private_address};
 use bans::{BanCause, Bans};
 use countries::Countries;
 use networks::Networks;
@@ -40,22 +42,25 @@ pub(crate) struct Admission {
 impl Admission {
     pub(crate) fn client(&self, address: IpAddr) -> ClientAddress {
         let ip = address.to_canonical();
-        ClientAddress { ip, is_relay: self.relays.contains(ip) }
+        ClientAddress { ip, is_relay: self.relays.contains(ip), visitor: None }
     }
 
     /// Whether a connection may reach services without a route: on the dispatch listener, or on a port that it has opened.
-    pub(crate) fn may_dispatch(&self, ends: &Ends) -> bool {
+    /// `visitor` is the address for which the peer forwards a request.
+    pub(crate) fn may_dispatch(&self, ends: &Ends, visitor: Option<Visitor>) -> bool {
         static THROTTLE: LogThrottle = LogThrottle::new(Duration::from_mins(1));
 
         let peer = ends.source.ip();
-        // A local program that calls the machine's public address connects from that address.
-        let is_local = is_private_address(peer) || peer == ends.destination.ip();
-        let is_admitted = is_local && !self.relays.may_forward(peer, ends.destination.port());
+        // A local program that calls the machine's public address connects from that address. It may pass on the headers of
+        // its own visitors, as a service does that calls another one.
+        let is_local = peer.to_canonical().is_loopback() || peer == ends.destination.ip();
+        let is_private = is_private_address(peer) && visitor.is_none_or(|it| is_private_address(it.ip) && !it.is_relay);
+        let is_admitted = (is_local || is_private) && !self.relays.may_forward(peer, ends.destination.port());
         if !is_admitted && THROTTLE.allows() {
             tracing::warn!(
                 %peer,
-                "--dispatch refuses public addresses and Docker's relays, because it bypasses the logins of routes; \
-                 to serve this client, give the service a route"
+                "--dispatch refuses public addresses, also in X-Forwarded-For, and Docker's relays, because it bypasses the \
+                 logins of routes; to serve this client, give the service a route, or run an agent beside the client"
             );
         }
         is_admitted
@@ -63,6 +68,22 @@ impl Admission {
 }
 
 impl Shared {
+    /// The client at `address` as lists see it in a request with these headers. `is_passed_on` is whether a trusted proxy has
+    /// named that address in `X-Forwarded-For`.
+    pub(crate) fn client_of_request(&self, address: IpAddr, fields: &Fields<'_>, is_passed_on: bool) -> ClientAddress {
+        let client = self.admission.client(address);
+        if !is_private_address(client.ip) {
+            return client;
+        }
+
+        let named = named_by_client(fields, is_passed_on, |proxy| self.is_trusted_proxy(proxy));
+        let named = named.filter(|_| !self.is_trusted_proxy(client.ip));
+        ClientAddress {
+            visitor: named.map(|ip| Visitor { ip, is_relay: self.admission.relays.contains(ip) }),
+            ..client
+        }
+    }
+
     pub(crate) fn is_trusted_proxy(&self, address: IpAddr) -> bool {
         let configured = &self.config.trusted_proxies;
         let listed = &self.admission.listed_proxies;
@@ -121,13 +142,27 @@ mod tests {
     fn dispatch_serves_private_networks_and_the_machine_itself() {
         let may_dispatch = |peer: &str| {
             let peer: IpAddr = peer.parse().unwrap();
-            Admission::default().may_dispatch(&Ends::new((peer, 1000).into(), "203.0.113.1:1234".parse().unwrap()))
+            Admission::default()
+                .may_dispatch(&Ends::new((peer, 1000).into(), "203.0.113.1:1234".parse().unwrap()), None)
         };
         for peer in ["127.0.0.1", "10.1.2.3", "::ffff:192.168.1.7", "100.101.102.103", "fd00::1", "203.0.113.1"] {
             assert!(may_dispatch(peer), "{peer}");
         }
         for peer in ["203.0.113.9", "::ffff:203.0.113.9", "2001:db8::1"] {
             assert!(!may_dispatch(peer), "{peer}");
+        }
+    }
+
+    #[test]
+    fn dispatch_refuses_a_proxy_on_another_machine_that_forwards_a_stranger() {
+        for (peer, visitor, expected) in [
+            ("10.1.2.3:1", "203.0.113.9", false),
+            ("10.1.2.3:1", "10.1.2.4", true),
+            ("127.0.0.1:1", "203.0.113.9", true),
+        ] {
+            let ends = Ends::new(peer.parse().unwrap(), "10.0.0.1:1234".parse().unwrap());
+            let visitor = Visitor { ip: visitor.parse().unwrap(), is_relay: false };
+            assert_eq!(Admission::default().may_dispatch(&ends, Some(visitor)), expected, "{peer}");
         }
     }
 }

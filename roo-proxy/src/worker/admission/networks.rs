@@ -39,11 +39,11 @@ impl Networks {
 
     /// As [`ClientAddress::is_in`].
     pub(crate) fn grants(&self, grant: Grant, client: ClientAddress) -> bool {
-        let is_named = || match client.ip {
+        let names = |ip| match ip {
             IpAddr::V4(address) => self.v4.names(address.to_bits(), (0, u32::MAX)),
             IpAddr::V6(address) => self.v6.names(address.to_bits(), (0, u128::MAX)),
         };
-        self.contains(client.ip) && client.passes(grant, is_named)
+        client.is_granted(grant, |ip| self.contains(ip), names)
     }
 }
 

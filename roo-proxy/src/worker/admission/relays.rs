@@ -14,12 +14,24 @@ use crate::worker::versioned::Snapshot;
 /// How long a visitor is remembered.
 const VISITOR_TTL: Duration = Duration::from_hours(1);
 
-#[derive(Default)]
-pub(crate) struct Relays {
+/// The relays in front of this process.
+#[derive(Clone, Debug, Default)]
+pub struct Relays {
     /// Each is one address, or the network of a routing mesh.
-    pub(crate) sources: Vec<IpNet>,
-    /// The TCP ports that are published, but to which no relay forwards.
-    pub(crate) direct_ports: Vec<u16>,
+    pub sources: Vec<IpNet>,
+    /// The ports that are published, but to which no relay forwards.
+    pub direct_ports: Vec<u16>,
+}
+
+impl Relays {
+    /// Whether a connection from `peer` to the local port `port` may be that of a stranger behind a relay.
+    pub fn may_forward(&self, peer: IpAddr, port: u16) -> bool {
+        self.contains(peer.to_canonical()) && !self.direct_ports.contains(&port)
+    }
+
+    fn contains(&self, address: IpAddr) -> bool {
+        self.sources.iter().any(|source| source.contains(&address))
+    }
 }
 
 pub(crate) struct WatchedRelays {
@@ -38,7 +50,7 @@ impl Default for WatchedRelays {
 impl WatchedRelays {
     /// `address` is canonical.
     pub(super) fn contains(&self, address: IpAddr) -> bool {
-        self.known.version() > 0 && self.known.load().sources.iter().any(|source| source.contains(&address))
+        self.known.version() > 0 && self.known.load().contains(address)
     }
 
     /// Whether the requests of `peer` count as visitors. Those of a routing mesh do not: its finding needs no request.
@@ -46,9 +58,9 @@ impl WatchedRelays {
         self.known.version() > 0 && self.known.load().sources.contains(&peer.to_canonical().into())
     }
 
-    /// Whether a connection from `peer` to the local TCP port `port` may be that of a stranger behind a relay.
+    /// See [`Relays::may_forward`].
     pub(crate) fn may_forward(&self, peer: IpAddr, port: u16) -> bool {
-        self.contains(peer.to_canonical()) && !self.known.load().direct_ports.contains(&port)
+        self.known.version() > 0 && self.known.load().may_forward(peer, port)
     }
 
     /// Only a request for a route counts. Roo's probes of its own public address pass the relay too.

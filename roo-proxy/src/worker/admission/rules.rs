@@ -26,9 +26,6 @@ const NO_COUNTRIES: Refusal = Refusal {
     message: "the country cannot be checked right now",
 };
 
-const RELAY_HAS_NO_COUNTRY: &str = "is Docker's relay, which hides the countries of visitors, so it does not pass \
-    `allow_countries`; remove that field, or make Docker pass the addresses on";
-
 #[derive(Clone, Copy)]
 enum Subject {
     Lists,
@@ -82,15 +79,19 @@ impl ClientRule {
         static THROTTLE: LogThrottle = LogThrottle::new(Duration::from_mins(10));
 
         let countries = admission.countries.load();
-        let code = countries.as_ref()?.of(client.ip)?;
-        let is_listed = self.names.iter().any(|name| name == code);
+        let has = |ip| countries.as_ref()?.of(ip).map(|code| self.names.iter().any(|name| name == code));
+        let is_listed = has(client.ip)?;
+        if !is_listed || !self.allows || !client.stands_for_others() {
+            return Some(is_listed);
+        }
 
         // `XX` admits the LAN, whose addresses have no country. The visitors behind a relay come from any country.
-        let is_refused_relay = is_listed && self.allows && client.is_relay;
-        if is_refused_relay && THROTTLE.allows() {
-            tracing::warn!("{} {RELAY_HAS_NO_COUNTRY}", client.ip);
+        let visitor = client.visitor.filter(|visitor| !client.is_relay && !visitor.is_relay);
+        let passes = visitor.is_some_and(|visitor| !visitor.ip.is_unspecified() && has(visitor.ip) == Some(true));
+        if !passes && THROTTLE.allows() {
+            tracing::warn!("{}", country_rule(client));
         }
-        Some(is_listed && !is_refused_relay)
+        Some(passes)
     }
 
     /// The cause and the fix, if it refuses all clients for lack of its data.
@@ -132,8 +133,10 @@ impl ClientRule {
                 let place = if self.allows { "outside" } else { "in" };
                 return (format!("clients {place} [{names}] get 403"), None);
             }
-            (Subject::Countries, .., Some(client)) if self.allows && client.is_relay => {
-                return (format!("answers 403: {} {RELAY_HAS_NO_COUNTRY}", client.ip), Some(&COUNTRY_DENIED));
+            (Subject::Countries, .., Some(client))
+                if self.allows && client.stands_for_others() && self.refusal(admission, client).is_some() =>
+            {
+                return (format!("answers 403: {}", country_rule(client)), Some(&COUNTRY_DENIED));
             }
             (Subject::Lists, .., Some(client)) => client.ip.to_string(),
             (Subject::Countries, _, Some(countries), Some(client)) => {
@@ -144,5 +147,21 @@ impl ClientRule {
         let verb = if refusal.is_none() == self.allows { "is in" } else { "is not in" };
         let outcome = refusal.map_or("passes".to_owned(), |refusal| format!("gets {}", refusal.status.as_u16()));
         (format!("{subject} {verb} [{names}] and {outcome}"), refusal)
+    }
+}
+
+/// Why `allow_countries` refuses an address that stands for others, and the opt-out.
+fn country_rule(client: ClientAddress) -> String {
+    let ip = client.ip;
+    match client.visitor.filter(|_| !client.is_relay) {
+        Some(visitor) => format!(
+            "{ip} forwards the request for {} (X-Forwarded-For), so `allow_countries` must admit both addresses; if {ip} is \
+             your proxy, add it to --trusted-proxies",
+            visitor.ip
+        ),
+        None => format!(
+            "{ip} may be Docker's relay, which hides the countries of visitors, so it does not pass `allow_countries`; \
+             remove that field, or make Docker pass the addresses on"
+        ),
     }
 }

@@ -189,7 +189,9 @@ impl Caller {
                 Err(if api.lock.may_be_unlocked() { ApiError::lock_unknown() } else { ApiError::locked(&api.lock) })
             }
             Ok(rights) if rights.is_anonymous() && api.sessions.control.is_relayed(client.peer.ip(), api.port) => {
-                Err(refusals::relayed(client.peer.ip()))
+                let fix =
+                    "send a token, use `docker exec`, or set --swarm and publish the API's port on 127.0.0.1 only";
+                Err(refusals::relayed(client.peer.ip(), fix))
             }
             Ok(rights) => {
                 Ok(Rights { address, limits_lists: rights.read != Scope::All && api.lock.is_locked(), ..rights })

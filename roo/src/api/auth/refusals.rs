@@ -52,12 +52,11 @@ impl Refusals {
 }
 
 /// The refusal of an unlocked API for a caller without a token that comes through Docker's relay. It is logged too.
-pub(super) fn relayed(address: IpAddr) -> ApiError {
+pub(crate) fn relayed(address: IpAddr, fix: &str) -> ApiError {
     static THROTTLE: LogThrottle = LogThrottle::new(WINDOW);
 
     let address = address.to_canonical();
-    let rule = format!("{address} is Docker's relay, which hides the addresses of strangers, so it needs a token");
-    let fix = "send a token, use `docker exec`, or publish the API's port on 127.0.0.1 only";
+    let rule = format!("{address} may be Docker's relay, which hides the addresses of strangers, so it needs a token");
     if THROTTLE.allows() {
         tracing::warn!("the API is unlocked, but {rule}; {fix}");
     }

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use roo_discovery::Record;
 use roo_discovery::registry::Registry;
+use roo_proxy::Relays;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +29,9 @@ pub(crate) struct Access {
     pub(crate) token: Option<String>,
     /// Whether the agent has a token for the cluster. Without `token`, only its own machine may then write.
     pub(crate) has_cluster_token: bool,
+    pub(crate) relays: Relays,
+    /// The port of the listener.
+    pub(crate) port: u16,
 }
 
 /// Serves until `shutdown`.
@@ -118,6 +122,10 @@ impl Access {
     fn identify(&self, request: &Request) -> Result<Rights, ApiError> {
         let Some(token) = &self.token else {
             let peer = request.extensions().get::<Client>().ok_or_else(ApiError::not_identified)?.peer.ip();
+            if self.relays.may_forward(peer, self.port) {
+                let fix = "start the agent with --listen-token and send that token, or run it on the host's network";
+                return Err(auth::refusals::relayed(peer, fix));
+            }
             let is_read_only = self.has_cluster_token && !peer.to_canonical().is_loopback();
             return auth::anonymous(peer, request.headers(), is_read_only);
         };

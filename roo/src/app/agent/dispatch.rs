@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use roo_discovery::registry::Registry;
-use roo_proxy::{Control, Event, Events, LatencyLimits, Limits, Listeners, Proxy};
+use roo_proxy::{Control, Event, Events, LatencyLimits, Limits, Listeners, Proxy, Relays};
 use tokio::sync::oneshot;
 
 use crate::config::machine;
@@ -23,6 +23,7 @@ pub(super) fn start(
     api: Option<SocketAddr>,
     registry: Registry,
     defaults: LatencyLimits,
+    relays: &Relays,
 ) -> Result<Proxy, Failure> {
     let listeners = TcpListener::bind(address).and_then(Listeners::only_dispatch).map_err(|error| {
         Failure::Failed(format!("cannot listen on {address}: {error}; choose another address with --dispatch"))
@@ -37,6 +38,7 @@ pub(super) fn start(
     };
     let (proxy, events) =
         Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    proxy.control().set_relays(relays.sources.clone(), relays.direct_ports.clone());
     essential::spawn(liveness::watch(proxy.control()));
     let (loaded, is_loaded) = oneshot::channel();
     essential::spawn(publish(registry, proxy.control(), defaults, loaded));

@@ -64,6 +64,7 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
     let shutdown = CancellationToken::new();
     let mut tasks = Tasks::default();
     let registry = Registry::for_agent(config.join.is_some());
+    let relays = dialects::relays_of_agent();
     let dialects = dialects::start(Setup {
         config: &config.discovery,
         registry: registry.clone(),
@@ -77,7 +78,8 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
 
     let settings = &config.discovery.dispatch;
     let api = listener.as_ref().map(|(_, address)| *address);
-    let proxy = settings.listen.map(|address| dispatch::start(address, api, registry.clone(), settings.latency));
+    let proxy =
+        settings.listen.map(|address| dispatch::start(address, api, registry.clone(), settings.latency, &relays));
     let proxy = proxy.transpose()?;
 
     let has_cluster_token = config.join.as_ref().is_some_and(|join| join.token.is_some());
@@ -85,7 +87,8 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
         tasks.spawn(link::run(join, registry, proxy.as_ref().map(Proxy::control), dialects.ttl, shutdown.clone()));
     }
     if let Some((listener, address)) = listener {
-        let access = Access { token: config.listen_token, has_cluster_token };
+        let access =
+            Access { token: config.listen_token, has_cluster_token, relays: relays.clone(), port: address.port() };
         tasks.spawn(agent::serve(listener, dialects, access, shutdown.clone()));
         tracing::info!(listener = "agent", %address, "listening");
     }

@@ -35,6 +35,11 @@ pub(crate) struct Setup<'a> {
     pub(crate) proxy: Option<Control>,
 }
 
+/// An agent does not ask Docker, so every address that may be a relay counts as one.
+pub(crate) fn relays_of_agent() -> roo_proxy::Relays {
+    roo_proxy::Relays { sources: roo_docker::possible_relays(), direct_ports: Vec::new() }
+}
+
 impl Setup<'_> {
     /// The part that `roo_discovery` needs.
     pub(super) fn shared(&self) -> roo_discovery::Setup {

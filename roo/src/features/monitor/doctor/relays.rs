@@ -22,21 +22,20 @@ const IPV6: &str = "ipv6";
 const MESH_FILE: &str = "routing-mesh";
 
 impl Monitor {
-    /// Until Docker answers, every address that may be a relay counts as one. Call it before the proxy opens.
+    /// Until Docker answers, every address that may be a relay counts as one. Without `--swarm`, it never answers. Call it
+    /// before the proxy opens.
     pub(in crate::features::monitor) fn presume_relays(&self) {
-        if self.settings.docker.is_none() || !roo_docker::is_in_container() {
-            return;
-        }
-
         let mut sources = roo_docker::possible_relays();
-        sources.extend(self.remembered_mesh());
-        self.control.set_relays(sources, Vec::new());
+        if !sources.is_empty() {
+            sources.extend(self.remembered_mesh());
+            self.control.set_relays(sources, Vec::new());
+        }
     }
 
     /// Takes Docker's answer. Without a publication, this process is in none of the daemon's containers, or on the host's network.
     pub(super) fn set_relays(&self, publication: Option<&Publication>) {
         let relays = publication.map_or(&[][..], Publication::relays);
-        let direct_ports = publication.into_iter().flat_map(Publication::direct_tcp_ports).collect();
+        let direct_ports = publication.into_iter().flat_map(Publication::direct_ports).collect();
         self.control.set_relays(relays.iter().map(Relay::source).collect(), direct_ports);
         self.remember_mesh(relays.iter().find(|relay| relay.is_mesh()).map(Relay::source));
     }
@@ -128,6 +127,12 @@ impl Words {
                 effect: "if Docker uses its default port forwarding, rootless Docker gives every client",
                 test: "open a site from another machine while `roo tail` runs. If that shows the other machine's address",
                 fix: "change Docker's port forwarding, as \"Rootless Docker and Podman\" in docs/how-to/containers.md shows",
+            },
+            RelayKind::RootlessPodman => Self {
+                name: "podman",
+                effect: "rootless Podman gives every client",
+                test: "if only you use this machine's sites",
+                fix: "run Podman as root, or put Roo behind a proxy that passes the address on",
             },
             _ => Self {
                 name: IPV6,
