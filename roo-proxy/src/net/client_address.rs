@@ -19,7 +19,7 @@ use roo_util::LogThrottle;
 
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddress {
     /// Canonical, so never an IPv4-mapped address.
     pub(crate) ip: IpAddr,
@@ -29,7 +29,7 @@ pub(crate) struct ClientAddress {
 }
 
 /// The client of a proxy that is not trusted.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Visitor {
     pub(crate) ip: IpAddr,
     pub(crate) is_relay: bool,
@@ -104,7 +104,10 @@ impl ClientAddress {
     pub(crate) fn rule(self, list: &str) -> Option<String> {
         let ip = self.ip;
         match self.visitor {
-            _ if self.is_relay => Some(relay_rule(ip, list)),
+            _ if self.is_relay => Some(format!(
+                "{ip} may be Docker's relay, which hides the addresses of visitors, so it matches no wider network in \
+                 {list}; if no stranger can come that way, add the single address {ip} there"
+            )),
             Some(Visitor { ip: visitor, .. }) => Some(format!(
                 "{ip} forwards the request for {visitor} (X-Forwarded-For), so {list} must admit both addresses; \
                  if {ip} is your proxy, add it to --trusted-proxies, or else add the single address {ip} to the list"
@@ -122,14 +125,6 @@ impl ClientAddress {
             tracing::warn!("{rule}");
         }
     }
-}
-
-/// The rule for the relay at `ip` and its opt-out, for the log and for `roo route explain`.
-pub(crate) fn relay_rule(ip: IpAddr, list: &str) -> String {
-    format!(
-        "{ip} may be Docker's relay, which hides the addresses of visitors, so it matches no wider network in {list}; \
-         if no stranger can come that way, add the single address {ip} there"
-    )
 }
 
 /// Whether `ip` is a loopback, private (RFC 1918, RFC 4193), link-local or shared (RFC 6598) address.

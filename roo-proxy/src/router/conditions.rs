@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::net::IpAddr;
 
 use percent_encoding::percent_decode;
 use roo_route::policy::{Exceptions, Match, ValueMatch};
@@ -10,7 +9,7 @@ use roo_route::policy::{Exceptions, Match, ValueMatch};
 use super::spelling::{TargetScan, below, folded};
 use crate::codec::{Request, items};
 use crate::message::cors::preflight_method;
-use crate::net::client_address::{ClientAddress, Grant, relay_rule};
+use crate::net::client_address::{ClientAddress, Grant};
 use crate::router::client_lists::excepts_client;
 
 /// The parts of a request that the conditions of a rule can test.
@@ -35,6 +34,14 @@ impl<'a> MatchInput<'a> {
     /// The same request from a client that is in no list.
     pub(super) fn of_stranger(self) -> MatchInput<'a> {
         MatchInput { client: &|| None, ..self }
+    }
+
+    /// The same request from another client.
+    pub(super) fn with_client<'b>(&self, client: &'b dyn Fn() -> Option<ClientAddress>) -> MatchInput<'b>
+    where
+        'a: 'b,
+    {
+        MatchInput { client, ..*self }
     }
 
     /// Sets [`MatchInput::keeps_slash`].
@@ -117,8 +124,8 @@ pub(crate) enum Mismatch<'a> {
     Header(&'a str, &'a ValueMatch),
     Query(&'a str, &'a ValueMatch),
     Client,
-    /// The client is the relay at this address, which the list does not name.
-    Relay(IpAddr),
+    /// The client is a relay or another proxy that stands for others, and the list does not name it.
+    Relay(ClientAddress),
     Not,
     Any,
 }
@@ -149,7 +156,7 @@ pub(super) fn test<'a>(
     if !clients.is_empty() {
         let client = (facts.client)().ok_or(Mismatch::Client)?;
         if !client.is_in(Grant::MatchClients, clients) {
-            return Err(if client.is_relay { Mismatch::Relay(client.ip) } else { Mismatch::Client });
+            return Err(if client.stands_for_others() { Mismatch::Relay(client) } else { Mismatch::Client });
         }
     }
 
@@ -174,8 +181,8 @@ pub(super) fn hold_for_plain_address(
     path: &str,
     compare: PathComparison,
 ) -> bool {
-    let Some(relay) = (facts.client)().filter(|client| client.is_relay) else { return false };
-    let client = || Some(ClientAddress { is_relay: false, ..relay });
+    let Some(relay) = (facts.client)().filter(|client| client.stands_for_others()) else { return false };
+    let client = || Some(ClientAddress { is_relay: false, visitor: None, ..relay });
     test(conditions, &MatchInput { client: &client, ..*facts }, path, compare).is_ok()
 }
 
@@ -265,7 +272,7 @@ impl fmt::Display for Mismatch<'_> {
             Mismatch::Header(name, wanted) => write!(f, "the header {name} {}", fault(wanted)),
             Mismatch::Query(name, wanted) => write!(f, "the query parameter {name} {}", fault(wanted)),
             Mismatch::Client => f.write_str("the client address is not in match.clients"),
-            Mismatch::Relay(ip) => f.write_str(&relay_rule(*ip, "match.clients")),
+            Mismatch::Relay(client) => f.write_str(&client.rule("match.clients").unwrap_or_default()),
             Mismatch::Not => f.write_str("a condition of match.not holds"),
             Mismatch::Any => f.write_str("no alternative of match.any holds"),
         }

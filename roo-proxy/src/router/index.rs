@@ -71,6 +71,8 @@ pub(crate) struct Index {
     pub(super) hides_paths: bool,
     /// Whether any rule has a redirect or a fixed response.
     pub(super) has_replies: bool,
+    /// Whether any rule has `match.clients`.
+    tests_clients: bool,
     hidden_path_log: LogOnce,
     /// See [`Links`].
     pub(super) wildcard: Option<Arc<Rules>>,
@@ -142,6 +144,8 @@ impl Index {
             spelling: spelling.unwrap_or(SpellingCheck::None),
             hides_paths: choices.iter().any(|choice| choice.denies)
                 || wildcard.as_ref().is_some_and(|it| it.index().hides_paths),
+            tests_clients: choices.iter().filter_map(Choice::conditions).any(super::conditions::tests_client)
+                || wildcard.as_ref().is_some_and(|it| it.index().tests_clients),
             has_replies: choices.iter().any(|choice| choice.replies),
             hidden_path_log: LogOnce::default(),
             wildcard,
@@ -227,6 +231,11 @@ impl Index {
         let serving = self.serving(own, facts);
         if self.inherited_refusal(own, serving).is_some() {
             return Ok(serving);
+        }
+        if self.tests_clients
+            && let Some(guard) = self.escaped_by_header(serving, facts)
+        {
+            return Err(guard);
         }
 
         let mut versions = serving.versions();

@@ -121,6 +121,24 @@ async fn a_proxy_that_is_not_trusted_passes_only_with_a_listed_visitor() {
 }
 
 #[tokio::test]
+async fn a_client_gains_nothing_by_forwarding_for_somebody_else() {
+    let bench = start(Config::default());
+    let (guests, others) = (json!({"clients": [RANGE]}), json!({"not": {"clients": [RANGE]}}));
+    for (main, named, refused) in [
+        (Some(respond(200, json!({}))), respond(403, json!({"match": guests})), 403),
+        (Some(respond(200, json!({}))), respond(200, json!({"match": guests, "auth": {"basic": ANN}})), 400),
+        (Some(respond(403, json!({}))), respond(200, json!({"match": others, "auth": "none"})), 400),
+        (None, respond(200, json!({"match": others})), 400),
+    ] {
+        let mut routes = vec![("a.test:http/;named", named.clone())];
+        routes.extend(main.map(|route| ("a.test:http", route)));
+        bench.control.set_routes(table(&[], &routes));
+        assert_ne!(statuses(&bench, REQUEST).await[1], 200, "{named}");
+        assert_eq!(statuses(&bench, &forwarded_for("192.0.2.7")).await[1], refused, "{named}");
+    }
+}
+
+#[tokio::test]
 async fn a_trusted_proxy_may_have_an_untrusted_one_in_front() {
     let bench = start(Config { trusted_proxies: vec![NEIGHBOUR.into()], ..Config::default() });
     let route = respond(200, json!({"allow_clients": ["10.0.0.0/8"]}));
@@ -201,7 +219,7 @@ async fn explain_names_the_opt_out_for_a_proxy_that_is_not_trusted() {
     let mut request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
     request.client = Some(NEIGHBOUR);
     request.headers.push(("X-Forwarded-For".to_owned(), "192.0.2.7".to_owned()));
-    for fields in [json!({"allow_clients": [RANGE]})] {
+    for fields in [json!({"allow_clients": [RANGE]}), json!({"match": {"clients": [RANGE]}})] {
         bench.control.set_routes(table(&[], &[("a.test:http", respond(200, fields))]));
         let explained = json!(bench.control.explain(&request).await).to_string();
         assert!(explained.contains("add it to --trusted-proxies"), "{explained}");

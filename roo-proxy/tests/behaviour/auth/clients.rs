@@ -13,7 +13,7 @@ const DENIED: (u16, &str) = (403, "client-denied");
 async fn deny_wins_and_an_untrusted_client_cannot_name_another_address() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("shop").await);
     for (route, expected) in [
-        (json!({"allow_clients": ["127.0.0.0/8"]}), (200, "")),
+        (json!({"allow_clients": ["127.0.0.1"]}), (200, "")),
         (json!({"allow_clients": ["192.0.2.0/24", "::/0"]}), DENIED),
         (json!({"allow_clients": []}), DENIED),
         (json!({"deny_clients": ["192.0.2.0/24"]}), (200, "")),
