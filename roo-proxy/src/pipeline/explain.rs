@@ -95,6 +95,7 @@ impl<'a> Explainer<'a> {
         {
             explainer.effect("client", rule);
         }
+        policies::auth::identity::explain_known(shared, &mut explainer);
         for policy in policies::of(entry, &shared.config).into_iter().flatten() {
             policy.explain(&mut explainer);
         }

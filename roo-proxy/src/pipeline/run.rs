@@ -51,7 +51,8 @@ enum Interception {
 }
 
 impl<'a> PolicyRun<'a> {
-    /// `None`, without an allocation, for a route without policies and without a scaled service.
+    /// `None`, without an allocation, for a route without policies and without a scaled service, unless the request has
+    /// an identity header to remove.
     #[inline(always)]
     pub(crate) fn start(
         client: &'a Client,
@@ -63,9 +64,10 @@ impl<'a> PolicyRun<'a> {
             client.worker.shared.admission.relays.record_visitor();
         }
 
+        let removals = policies::auth::identity::known_removals(&client.worker.shared, entry, request);
         let chain: &[Box<dyn Policy>] = match policies::of(entry, &client.worker.shared.config) {
             Some(chain) => chain,
-            None if wake::is_scaled(&client.worker, entry) => &[],
+            None if removals.is_some() || wake::is_scaled(&client.worker, entry) => &[],
             None => return None,
         };
 
@@ -80,7 +82,7 @@ impl<'a> PolicyRun<'a> {
                 user: None,
                 refused_user: None,
                 login: None,
-                edits: RequestEdits::default(),
+                edits: RequestEdits { headers: removals.unwrap_or_default(), ..RequestEdits::default() },
                 state: Vec::new(),
                 client_permit: None,
                 accel_directories: None,

@@ -145,7 +145,11 @@ impl RouteTable {
 
         let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
         routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
-        routes.share_identity_headers();
+        if routes.share_identity_headers() {
+            self.login_hosts.insert_mut(origin.host.clone(), ());
+        } else {
+            self.login_hosts.remove_mut(&origin.host);
+        }
         let may_inherit = routes.origins().any(|rules| rules.depends_on_other_origins());
         if routes.http.is_protected() || routes.https.is_protected() || may_inherit {
             self.protected_hosts.insert_mut(origin.host.clone(), ());

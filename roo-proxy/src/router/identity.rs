@@ -1,4 +1,7 @@
-//! The request headers by which the rules of a host name the user to their services.
+//! The request headers by which rules name the user to their services.
+//!
+//! The headers that a rule's login sets are removed on the other rules of its host. Another host may lead to the same
+//! application, so the [known](KNOWN_HEADERS) ones are removed on all hosts once any rule has a login service.
 
 use std::sync::Arc;
 
@@ -6,7 +9,7 @@ use http::HeaderName;
 use roo_route::Route;
 use roo_route::policy::placeholders::{Piece, pieces};
 
-use super::HostRoutes;
+use super::{HostRoutes, RouteTable};
 use crate::codec::{Claim, Field, Kind};
 
 /// The subject, address, groups and name of a user of `auth.oidc`.
@@ -14,8 +17,8 @@ pub(crate) const OIDC_HEADERS: [&str; 4] =
     ["x-forwarded-user", "x-forwarded-email", "x-forwarded-groups", "x-forwarded-preferred-username"];
 
 /// The headers by which Authelia, Authentik and oauth2-proxy name a user. An application behind forward auth may trust any of
-/// them, whether or not `copy_headers` lists it.
-const FORWARD_AUTH_HEADERS: [&str; 26] = [
+/// them, whether or not `copy_headers` lists it. They include [`OIDC_HEADERS`].
+pub(crate) const KNOWN_HEADERS: [&str; 26] = [
     "remote-email",
     "remote-groups",
     "remote-name",
@@ -48,23 +51,23 @@ const FORWARD_AUTH_HEADERS: [&str; 26] = [
 pub(crate) const CLIENT_CERT_HEADERS: [&str; 2] = ["client-cert", "client-cert-chain"];
 
 impl HostRoutes {
-    /// Tells each rule which identity headers an application of the host may trust, and the rule does not set.
-    pub(super) fn share_identity_headers(&mut self) {
+    /// Tells each rule which identity headers an application of the host may trust, and the rule does not set. Returns
+    /// whether a rule has a login service.
+    pub(super) fn share_identity_headers(&mut self) -> bool {
         let origins = self.http.rules().chain(self.https.rules());
         let rules = origins.flat_map(|rules| rules.with_wildcard());
         // A closed rule has them only as it was written.
         // A rule whose whole path is excepted has them only in its other versions.
         let routes = rules.flat_map(|rule| rule.entry.versions().map(|version| &version.route).chain([rule.written()]));
         let routes: Vec<&Route> = routes.collect();
-        let has_forward_auth = routes.iter().any(|route| route.auth_services().next().is_some());
+        let has_login_service =
+            routes.iter().any(|route| route.auth_services().next().is_some() || route.settings().oidc().is_some());
         let mut all: Vec<_> = routes.into_iter().flat_map(identity_headers).collect();
         all.sort_by(|a, b| a.as_str().cmp(b.as_str()));
         all.dedup();
         let foreign = |route: &Route| {
             let own = identity_headers(route);
-            let well_known = FORWARD_AUTH_HEADERS.into_iter().filter(|_| has_forward_auth).map(HeaderName::from_static);
-            let unlisted = well_known.filter(|name| !all.contains(name) && !sets(route, name));
-            all.iter().filter(|name| !own.contains(name)).cloned().chain(unlisted).collect()
+            all.iter().filter(|name| !own.contains(name)).cloned().collect()
         };
         for routes in [&mut self.http, &mut self.https] {
             for rules in routes.any.iter_mut().chain(routes.ports.iter_mut().map(|(_, rules)| rules)) {
@@ -73,11 +76,19 @@ impl HostRoutes {
                 }
             }
         }
+        has_login_service
+    }
+}
+
+impl RouteTable {
+    /// Whether any rule has forward auth or `auth.oidc`.
+    pub(crate) fn has_login_service(&self) -> bool {
+        !self.login_hosts.is_empty()
     }
 }
 
 /// A route passes on the header of a login proxy in front of Roo by setting it to `{header.NAME}`.
-fn sets(route: &Route, name: &HeaderName) -> bool {
+pub(crate) fn sets(route: &Route, name: &HeaderName) -> bool {
     route.settings().headers.iter().flat_map(|headers| &headers.request.set).any(|(own, _)| own == name)
 }
 

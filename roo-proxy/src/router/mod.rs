@@ -76,6 +76,8 @@ pub struct RouteTable {
     asking: Shared<HostPattern, Arc<Entry>>,
     /// The hosts with a rule that restricts access or asks for client certificates.
     protected_hosts: Shared<HostPattern, ()>,
+    /// The hosts with a rule that has a login service.
+    login_hosts: Shared<HostPattern, ()>,
     backends: BackendIndex,
     accel_directories: AccelDirectories,
     policies: NamedPolicies,
@@ -101,6 +103,7 @@ impl RouteTable {
             aliases: shared(),
             asking: shared(),
             protected_hosts: shared(),
+            login_hosts: shared(),
             backends: BackendIndex::new(),
             accel_directories: AccelDirectories::default(),
             policies: NamedPolicies::new(),

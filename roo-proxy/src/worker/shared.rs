@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     pub(crate) routes: Snapshot<RouteTable>,
     /// Notified after each swap of `routes`.
     pub(crate) routes_changed: watch::Sender<()>,
+    /// [`RouteTable::has_login_service`], which every request asks.
+    pub(crate) has_login_service: AtomicBool,
     /// Whether `/.roo/health` fails.
     pub(crate) is_unhealthy: AtomicBool,
     pub(crate) health_states: HealthStates,
@@ -162,6 +164,7 @@ impl Shared {
             daily_limiter: config.daily_limit.map(Limiter::per_day),
             routes: Snapshot::default(),
             routes_changed: watch::Sender::new(()),
+            has_login_service: Default::default(),
             is_unhealthy: AtomicBool::new(false),
             health_states: HealthStates::default(),
             probes: Probes::default(),

@@ -1,7 +1,7 @@
 //! Route policies: each has a file in this folder and a line in [`POLICIES`].
 
 mod affinity;
-mod auth;
+pub(super) mod auth;
 pub(super) mod ban;
 mod body_limit;
 pub(super) mod cache;

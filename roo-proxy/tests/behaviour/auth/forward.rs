@@ -294,3 +294,38 @@ async fn a_visitor_sends_no_identity_header_that_the_route_does_not_list() {
     protect(&bench, &upstream, json!({}));
     assert_eq!(seen(&ask(&bench, &lines).await)["headers"]["x-authentik-groups"], "forged");
 }
+
+#[tokio::test]
+async fn a_login_service_on_one_host_removes_the_known_identity_headers_on_all() {
+    let (bench, upstream) = (Bench::start(), Upstream::echo("shop").await);
+    let claims = ["Remote-User: root", "x_authentik_username: root", "X-Auth-Request-Email: root", "X-Team: blue"];
+    let open = ("shop.test:http", json!({"to": upstream.url()}).to_string());
+    let forward = json!({"forward": "http://127.0.0.1:9"});
+    let oidc = json!({"oidc": {"issuer": "http://127.0.0.1:9", "client_id": "roo", "client_secret": "secret", "allow": "any"}});
+
+    for (auth, removes) in [(forward.clone(), true), (json!({"basic": super::basic::ANN}), false), (oidc, true)] {
+        bench.only_routes(&[open.clone(), ("app.test:https", json!({"to": upstream.url(), "auth": auth}).to_string())]);
+        let response = ask(&bench, &claims).await;
+        assert_eq!(response.matches("root").count(), if removes { 0 } else { 3 }, "{auth}: {response}");
+        assert_eq!(seen(&response)["headers"]["x-team"], "blue");
+    }
+
+    let trailer = "POST / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n\
+                   1\r\nx\r\n0\r\nRemote-User: root\r\nX-Sum: 1\r\n\r\n";
+    assert_eq!(seen(&raw(bench.http, trailer).await)["trailers"], json!({"x-sum": "1"}));
+
+    let mut asked = roo_proxy::ExplainRequest::new(roo_route::Scheme::Http, "shop.test".parse().unwrap(), None);
+    asked.headers.push(("Remote-User".to_owned(), "root".to_owned()));
+    let explained = json!(bench.control.explain(&asked).await).to_string();
+    assert!(explained.contains("removes remote-user") && explained.contains("set it to {header.NAME}"), "{explained}");
+
+    let passing =
+        json!({"to": upstream.url(), "headers": {"request": {"set": {"Remote-User": "{header.Remote-User}"}}}});
+    let login = json!({"to": upstream.url(), "auth": forward});
+    bench.only_routes(&[("shop.test:http", passing.to_string()), ("app.test:https", login.to_string())]);
+    let response = ask(&bench, &claims).await;
+    assert_eq!((&seen(&response)["headers"]["remote-user"], response.matches("root").count()), (&json!("root"), 1));
+
+    bench.only_routes(&[open]);
+    assert_eq!(ask(&bench, &claims).await.matches("root").count(), 3);
+}

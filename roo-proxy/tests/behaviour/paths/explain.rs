@@ -70,8 +70,8 @@ async fn policies_are_listed_in_the_order_in_which_they_run() {
     let bench = start(&[("shop.test:https", to(&web, json!({"rate_limit": limits, "auth": {"forward": web.url()}})))]);
     let explained = bench.control.explain(&request("/")).await;
     let expected = [
+        "removes remote-user",
         "for each client",
-        "removes remote-email",
         "passes only if",
         "for each value of x-key",
         "for all clients",

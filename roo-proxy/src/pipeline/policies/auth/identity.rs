@@ -1,10 +1,21 @@
 //! Removes the client's copies of the [identity headers](crate::router::identity) that the rule does not set.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use http::HeaderName;
+use roo_util::LogThrottle;
+
+use crate::codec::{Framing, Request, normalized};
 use crate::message::header_edits::{HeaderEdits, SharedEdits};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::policies::{Decision, Policy};
 use crate::router::Entry;
+use crate::router::identity::{KNOWN_HEADERS, sets};
+use crate::worker::shared::Shared;
+
+const OPT_OUT: &str = "to pass such a header on from a login proxy in front of Roo, set it to {header.NAME}";
 
 struct RemoveIdentity(SharedEdits);
 
@@ -20,15 +31,70 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
 impl Policy for RemoveIdentity {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let names = listed(&explainer.entry.foreign_identity);
-        let mut effect = format!("removes {names}, by which a login of this host may name the user");
-        if explainer.entry.route.auth_services().next().is_some() {
-            effect.push_str("; list such a header in auth.forward.copy_headers, or set it to {header.NAME}");
-        }
-        explainer.effect("headers.request", effect);
+        explainer
+            .effect("headers.request", format!("removes {names}, by which a login of this host may name the user"));
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         context.edits.headers.extend(&self.0);
         Decision::Continue
     }
+}
+
+/// Removes the known identity headers from a request on any host. It is no [`Policy`], since it depends on the other hosts.
+/// `None` if there is nothing to remove.
+#[inline(always)]
+pub(in crate::pipeline) fn known_removals(
+    shared: &Shared,
+    entry: &Entry,
+    request: &Request<'_>,
+) -> Option<HeaderEdits> {
+    shared.has_login_service.load(Ordering::Relaxed).then(|| removals(entry, request)).flatten()
+}
+
+#[inline(never)]
+fn removals(entry: &Entry, request: &Request<'_>) -> Option<HeaderEdits> {
+    static THROTTLE: LogThrottle = LogThrottle::new(Duration::from_mins(10));
+
+    let mut names = sent_names(entry, request);
+    if !names.is_empty() && THROTTLE.allows() {
+        let names = listed(&names);
+        tracing::info!(route = %entry.origin, "removed {names} from a request, because a route has a login service; {OPT_OUT}");
+    }
+    // Its trailers are not known yet.
+    if request.framing == Framing::Chunked {
+        names = KNOWN_HEADERS.into_iter().filter_map(|name| removable(entry, name)).collect();
+    }
+
+    let mut edits = (!names.is_empty()).then(HeaderEdits::default)?;
+    names.into_iter().for_each(|name| edits.remove(name));
+    Some(edits)
+}
+
+/// The effect of [`known_removals`], if the request has such a header or the rule has forward auth.
+pub(in crate::pipeline) fn explain_known(shared: &Shared, explainer: &mut Explainer<'_>) {
+    let sent = sent_names(explainer.entry, explainer.request);
+    let names = match explainer.entry.route.auth_services().next() {
+        _ if !sent.is_empty() && shared.has_login_service.load(Ordering::Relaxed) => listed(&sent),
+        Some(_) => "remote-user and the other identity headers of known login services".to_owned(),
+        None => return,
+    };
+    explainer.effect("headers.request", format!("removes {names}, because a route has a login service; {OPT_OUT}"));
+}
+
+/// The known headers of a request that its rule does not set, in any spelling.
+fn sent_names(entry: &Entry, request: &Request<'_>) -> Vec<HeaderName> {
+    let is_spelled = |name: &str, sent: &[u8]| {
+        name.len() == sent.len() && name.bytes().map(normalized).eq(sent.iter().copied().map(normalized))
+    };
+    // Few other headers start as the known ones do.
+    let candidates =
+        request.fields.iter().filter(|field| matches!(field.name.first(), Some(b'r' | b'R' | b'x' | b'X')));
+    let known = candidates.filter_map(|field| KNOWN_HEADERS.into_iter().find(|name| is_spelled(name, field.name)));
+    known.filter_map(|name| removable(entry, name)).collect()
+}
+
+/// Dispatch has no rules. Its callers are services, which may pass their user on.
+fn removable(entry: &Entry, name: &'static str) -> Option<HeaderName> {
+    Some(HeaderName::from_static(name)).filter(|name| entry.key.is_some() && !sets(&entry.route, name))
 }

@@ -4,7 +4,7 @@ pub(super) mod basic;
 mod cache;
 pub(super) mod forward;
 mod hashing;
-pub(super) mod identity;
+pub(in crate::pipeline) mod identity;
 mod jwks;
 pub(super) mod jwt;
 pub(super) mod oidc;
