@@ -13,8 +13,7 @@
 //!
 //! Layers, lowest first: `host` (regular expressions for hosts), `pattern` (for paths and
 //! headers), `condition` (request matchers), `template` (text with variables), `rule`, `general` (differences that all sites of a
-//! kind have), `request` (what is known about a request), `output` (the route file), `successors` (compares two imports),
-//! `nginx`, `caddy`, `fuzz`.
+//! kind have), `request` (what is known about a request), `output` (the route file), `nginx`, `caddy`, `fuzz`.
 //!
 //! Traefik's labels and files, and nginx-proxy's variables, become `roo.*` labels, so their translation is in `roo-docker/src/translate`.
 //! It reads Traefik's rules with the first three layers.
@@ -28,7 +27,6 @@ mod output;
 pub mod pattern;
 mod request;
 mod rule;
-mod successors;
 mod template;
 
 #[cfg(any(test, feature = "fuzz"))]
@@ -47,7 +45,6 @@ pub use caddy::convert_caddy;
 pub use general::{guarded_directories, traefik_differences};
 pub use nginx::convert_nginx;
 use serde_json::Value;
-pub use successors::successors;
 
 /// The files that a configuration refers to.
 pub trait ImportFiles {

@@ -259,10 +259,6 @@ fn flags_of(atom: &str) -> Option<&str> {
     atom.strip_prefix("(?")?.strip_suffix([':', ')']).filter(|flags| !flags.is_empty())
 }
 
-pub(super) fn has_flags(text: &str) -> bool {
-    atoms(text).any(|atom| flags_of(atom).is_some())
-}
-
 pub(super) fn has_case_outside_ascii(text: &str) -> bool {
     text.contains(|c: char| !c.is_ascii() && (c.is_lowercase() || c.is_uppercase()))
 }

@@ -3,10 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use regex::bytes::{Regex, RegexBuilder};
-use serde_json::{Value, json};
 
 use super::pattern::{Patterns, Unit, encode, for_header};
-use super::successors;
 
 /// As a node compiles it.
 fn adapted(text: &str, unit: Unit) -> Option<Regex> {
@@ -84,24 +82,5 @@ fn an_expression_for_a_header_matches_bytes_that_are_not_utf8() {
             let regex = Regex::new(&for_header(&Patterns::default().get(text).unwrap(), unit)).unwrap();
             assert!(regex.is_match(b"a\xFFb") && !regex.is_match(b"a\xFFc"), "{regex}");
         }
-    }
-}
-
-#[test]
-fn the_successors_of_a_rule_are_those_that_may_take_its_requests() {
-    let [admin, inner, api, css, both] =
-        ["^/admin", "^/admin/a", "^/api", r"\.css$", "^/a/|^/b/"].map(|it| json!({ "regex": it }));
-    let (rest, post) = (&Value::Null, json!({ "methods": ["POST"] }));
-    let outer = json!({ "regex": "^/admin", "not": [inner] });
-    for (before, after, expected) in [
-        (vec![&admin, rest], vec![&api, &admin, rest], vec![vec![1], vec![0, 2]]),
-        (vec![&admin, rest], vec![&inner, &admin, rest], vec![vec![0, 1], vec![2]]),
-        (vec![&admin, rest], vec![&inner, &outer, rest], vec![vec![0, 1], vec![2]]),
-        (vec![&admin, rest], vec![&both, &admin], vec![vec![1], vec![0, 2]]),
-        (vec![&admin, rest], vec![rest], vec![vec![0], vec![0]]),
-        (vec![&css, &post, &admin], vec![&api, &css, &post, &admin], vec![vec![0, 1], vec![0, 2], vec![3]]),
-        (vec![&admin, &css], vec![&css, &admin], vec![vec![0, 1], vec![0]]),
-    ] {
-        assert_eq!(successors(&before, &after), Some(expected), "{before:?} to {after:?}");
     }
 }

@@ -82,6 +82,8 @@ pub use net::keepalive::set_client_keepalive;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use pipeline::node_health::HEALTH_PATH;
+pub use router::allow_addresses::{MISTAKEN_ALLOW_ADDRESSES, has_mistaken_allow_addresses};
+pub use router::comparison::{Admission, AdmissionCause, Comparison, Weakens};
 pub use router::inheritance::report::{Inheritance, InheritanceEffect};
 pub use router::order::shares_requests;
 pub use router::{CATCH_ALL_CERTIFICATE, ChangeLog, PolicyFinding, RouteTable, RuleFinding, RuleWarning, TableVersion};

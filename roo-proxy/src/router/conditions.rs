@@ -186,7 +186,12 @@ pub(super) fn hold_for_plain_address(
     test(conditions, &MatchInput { client: &client, ..*facts }, path, compare).is_ok()
 }
 
-fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool, keeps_slash: bool) -> Result<(), Mismatch<'a>> {
+pub(super) fn test_path<'a>(
+    conditions: &'a Match,
+    path: &str,
+    is_lenient: bool,
+    keeps_slash: bool,
+) -> Result<(), Mismatch<'a>> {
     if let Some(exact) = &conditions.exact
         && exact != path
         && !(is_lenient && may_be_same(&folded(exact), &folded(path), keeps_slash))

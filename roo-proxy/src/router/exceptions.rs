@@ -110,13 +110,4 @@ impl RouteTable {
         let all = self.entry(key).into_iter().flat_map(|entry| entry.exceptions());
         all.flat_map(|own| &own.items).collect()
     }
-
-    /// The route as it is served for the requests of one of the [exceptions](RouteTable::exceptions) of this or another
-    /// table.
-    pub fn document_for(&self, key: &RuleKey, item: &Exception) -> Option<&Route> {
-        let entry = self.entry(key)?;
-        let is_lifted = |own: &Arc<Exceptions>| own.contains(item) || entry.lifted.contains(own);
-        let mut weaker = entry.derived.iter().filter(|derived| derived.lifted.len() > entry.lifted.len());
-        Some(&weaker.find(|derived| derived.lifted.iter().all(is_lifted)).unwrap_or(entry).route)
-    }
 }

@@ -3,6 +3,7 @@
 use roo_route::policy::{PolicyName, Sticky};
 use roo_route::{OriginSettings, Route, RuleKey, Switch};
 
+use super::allow_addresses::{MISTAKEN_ALLOW_ADDRESSES, has_mistaken_allow_addresses};
 use super::exceptions::{Derived, Lifted};
 use super::inheritance::{self, Inherited};
 use super::policies::NamedPolicies;
@@ -70,6 +71,9 @@ impl Written<'_> {
         let served = changed.as_ref().unwrap_or(self.route);
         if let Err(mismatch) = served.check(self.key) {
             return Some(self.route.to_closed(mismatch.to_string()));
+        }
+        if has_mistaken_allow_addresses(served) {
+            return Some(self.route.to_closed(MISTAKEN_ALLOW_ADDRESSES));
         }
         if let Some(sticky) = self.sticky.filter(|_| !served.settings().sticky.is_on() && !is_closed(served)) {
             changed.get_or_insert_with(|| self.route.clone()).settings_mut().sticky = Switch::On(sticky.clone());

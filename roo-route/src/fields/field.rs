@@ -323,7 +323,7 @@ impl Field {
         self.is_limit
     }
 
-    /// If a write that drops it needs confirmation: a short name for lists, and what the route loses.
+    /// If a write that drops it is reported: a short name for lists, and what the route loses.
     pub fn protection(&self) -> Option<(&'static str, &'static str)> {
         self.protection
     }

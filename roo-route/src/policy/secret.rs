@@ -80,7 +80,8 @@ pub fn visit_credentials(document: &mut Value, mut visit: impl FnMut(String, &mu
     }
 }
 
-fn is_credential(name: &str, value: &str) -> bool {
+/// Whether the value that a route sends under this name of a header or a parameter is a credential.
+pub fn is_credential(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let last_word = name.rsplit(['-', '_']).next().unwrap_or_default();
     let has_telling_name = is_secret_name(name.as_bytes()) || matches!(last_word, "cookie" | "pass" | "dsn" | "salt");

@@ -4,42 +4,32 @@ use std::fmt::Display;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use roo_kv::{Key, Op, OpResult, Revision, Txn, TxnOutcome};
+use roo_kv::{Key, Op, Revision, Txn, TxnOutcome};
 use roo_route::NewField;
 
-use super::condition::{self, Condition};
 use super::{Api, ApiError};
 use crate::store::write_check::{self, Refusal};
 
 impl Api {
     /// Runs a caller's transaction. Deletes are accepted at any level and in a full store.
     pub(crate) async fn write(&self, txn: Txn) -> Result<TxnOutcome, ApiError> {
+        self.check_puts(&txn)?;
+        Ok(self.store.txn(txn).await?)
+    }
+
+    /// As [`write`](Self::write), for a transaction that Roo has extended beyond a caller's limits.
+    pub(crate) async fn write_large(&self, txn: Txn) -> Result<TxnOutcome, ApiError> {
+        self.check_puts(&txn)?;
+        Ok(self.store.large_txn(txn).await?)
+    }
+
+    fn check_puts(&self, txn: &Txn) -> Result<(), ApiError> {
         for op in txn.success.iter().chain(&txn.failure) {
             if let Op::Put { key, .. } = op {
                 self.check_put(key.as_str())?;
             }
         }
-        Ok(self.store.txn(txn).await?)
-    }
-
-    /// Runs `success`, which must not end with a read, if `condition` holds of `key`.
-    pub(crate) async fn write_if(
-        &self,
-        key: &Key,
-        condition: &Condition,
-        success: Vec<Op>,
-    ) -> Result<TxnOutcome, ApiError> {
-        let txn = Txn { compare: condition.compare(key), success, failure: vec![Op::Get { key: key.clone() }] };
-        let outcome = self.write(txn).await?;
-        match outcome.results.last() {
-            Some(OpResult::Get(current)) => Err(condition::failed(key, outcome.revision, current.as_ref())),
-            _ => Ok(outcome),
-        }
-    }
-
-    /// `refusal` if `condition` holds of `key`, and otherwise the error of the condition: that write would not have happened.
-    pub(crate) async fn refuse_if(&self, key: &Key, condition: &Condition, refusal: ApiError) -> ApiError {
-        self.write_if(key, condition, Vec::new()).await.err().unwrap_or(refusal)
+        Ok(())
     }
 
     pub(crate) async fn put(&self, key: Key, value: Bytes) -> Result<Revision, ApiError> {

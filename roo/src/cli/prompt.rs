@@ -1,4 +1,4 @@
-//! Confirms writes that drop a protection. A user at a terminal is asked, and a script needs `--yes`.
+//! Confirms the writes for which the node answers 409 `protection-lost`. A user at a terminal is asked, and a script needs `--yes`.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
@@ -27,19 +27,14 @@ pub(crate) struct Prompt(Box<dyn BufRead>);
 pub(crate) struct Confirmation {
     is_given: bool,
     prompt: Option<Prompt>,
+    /// The revision of the route or policy that the user is asked about.
+    revision: Option<u64>,
 }
 
 impl Confirmation {
-    pub(crate) fn can_ask(&self) -> bool {
-        self.prompt.is_some()
-    }
-
-    /// Asks once about `risks`, if there are any and a terminal. Returns whether the user was asked.
-    pub(crate) fn ask(&mut self, risks: &[String]) -> Result<bool, Failure> {
-        let Some(prompt) = self.prompt.take_if(|_| !risks.is_empty()) else { return Ok(false) };
-        prompt.confirm(risks)?;
-        self.is_given = true;
-        Ok(true)
+    /// An answer at the prompt is then for this revision, and not for one that is written while the prompt is open.
+    pub(crate) fn for_revision(self, revision: Option<u64>) -> Self {
+        Self { revision, ..self }
     }
 
     /// As [`ClientArgs::send`].
@@ -67,12 +62,17 @@ impl Confirmation {
         let error = (head.status == StatusCode::CONFLICT).then(|| client::parse::<model::Error>(&response).ok());
         let Some(losses) = error.flatten().and_then(|error| error.details.losses) else { return Ok((head, response)) };
 
-        self.ask(&losses)?;
-        if !self.is_given {
-            return Err(unconfirmed(&losses));
-        }
         let separator = if path.contains('?') { '&' } else { '?' };
-        client.request(method, &format!("{path}{separator}confirm=true"), body).await
+        let mut confirmed = format!("{path}{separator}confirm=true");
+        match self.prompt.as_mut() {
+            Some(prompt) => {
+                prompt.confirm(&losses)?;
+                confirmed.extend(self.revision.map(|revision| format!("&prev_revision={revision}")));
+            }
+            None if self.is_given => {}
+            None => return Err(unconfirmed(&losses)),
+        }
+        client.request(method, &confirmed, body).await
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn unconfirmed(losses: &[String]) -> Failure {
 
 impl Consent {
     pub(crate) fn confirmation(self, stdin_is_used: bool) -> Confirmation {
-        Confirmation { is_given: self.yes, prompt: self.prompt(stdin_is_used) }
+        Confirmation { is_given: self.yes, prompt: self.prompt(stdin_is_used), revision: None }
     }
 
     /// `None` if nobody is to be asked. If the command has read its document from stdin, the answer comes from the
@@ -103,7 +103,7 @@ impl Consent {
 
 impl Prompt {
     /// Prints the warnings and fails unless the user answers yes.
-    pub(crate) fn confirm(mut self, warnings: &[String]) -> Result<(), Failure> {
+    pub(crate) fn confirm(&mut self, warnings: &[String]) -> Result<(), Failure> {
         warnings.iter().for_each(output::warn);
         let mut answer = String::new();
         let asked = write!(io::stderr(), "Continue? [y/N] ").and_then(|()| self.0.read_line(&mut answer));

@@ -94,34 +94,29 @@ async fn a_policy_with_hosts_is_shown_and_is_for_administrators() -> Result<()> 
 }
 
 #[tokio::test]
-async fn a_write_that_closes_or_opens_covered_routes_names_them_and_asks() -> Result<()> {
+async fn a_write_names_the_covered_routes_that_it_closes_and_asks_before_it_opens_any() -> Result<()> {
     let context = Context::new();
     let node = start(Start::new(&context, "node")).await?;
     let (roo, bob) = (Cli::new(&context, &node.api), ANN.replace("ann", "bob"));
     roo.run("route add a.test:http --respond a", 0).await?;
     roo.run(&format!("route add own.test:http --respond a --basic-auth {bob}"), 0).await?;
     let add = format!("policy add login --hosts * --basic-auth {ANN}");
-    contains(&roo.at_terminal("n\n", &add, 1).await?, &["route own.test:http, which would be closed"])?;
-    roo.at_terminal("", &format!("{add} --except own.test"), 0).await?;
+    contains(&roo.run(&add, 0).await?, &["route own.test:http is closed"])?;
+    roo.run(&format!("{add} --except own.test"), 0).await?;
 
     let before = revisions(&node).await?;
-    let opens = "route a.test:http, which would lose basic authentication";
+    let opens = "route a.test:http would lose basic authentication";
     for (line, question) in [
         ("policy set login except=own.test,a.test", opens),
         ("policy add login --hosts b.test --compress", opens),
         ("policy rm login", opens),
-        ("policy set login except=own.test,*/api", "which would lose basic authentication (auth.basic) for */api"),
-        (&format!("route add b.test:http --respond a --basic-auth {bob}"), "route b.test:http would be closed"),
-        (&format!("route set a.test:http auth.basic={bob}"), "route a.test:http would be closed"),
+        ("policy set login except=own.test,*/api", "would lose basic authentication (auth.basic) for */api"),
     ] {
         contains(&roo.at_terminal("n\n", line, 1).await?, &[question])?;
     }
-    for (hosts, question) in
-        [("b.test", "route a.test:http would lose"), ("'*'", "route own.test:http would be closed")]
-    {
-        let file = format!("policies: {{login: {{hosts: {hosts}, auth: {{basic: '{ANN}'}}}}}}");
-        contains(&roo.pipe(&file, "apply - --adopt", 1).await?, &[question])?;
-    }
+    let file = |hosts: &str| format!("policies: {{login: {{hosts: {hosts}, auth: {{basic: '{ANN}'}}}}}}");
+    contains(&roo.pipe(&file("b.test"), "apply - --adopt", 1).await?, &["route a.test:http would lose"])?;
+    contains(&roo.pipe(&file("'*'"), "apply - --adopt --dry-run", 0).await?, &["route own.test:http is closed"])?;
     ensure!(revisions(&node).await? == before);
     expect(&node, "a.test", 401).await?;
 
@@ -223,7 +218,7 @@ async fn a_write_status_and_doctor_report_the_same_findings() -> Result<()> {
         (
             "policy add login --hosts *.home.test --except */healthz --forward-auth http://127.0.0.1:7/check"
                 .to_owned(),
-            "has *.home.test in `hosts`",
+            "has */healthz in `except`",
         ),
         ("route add id.home.test:http 127.0.0.1:7".to_owned(), "serves the login service of the policy login"),
         (format!("route add {tcp} 127.0.0.1:8 --terminate-tls"), "without the login of the policy login"),

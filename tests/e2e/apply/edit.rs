@@ -9,6 +9,7 @@ async fn set_and_unset_change_only_what_they_name() -> Result<()> {
     let roo = Cli::new(&context, &node.api);
     roo.run(&format!("route add a.test:http 127.0.0.1:9 --basic-auth {ANN} --rate-limit 100/s"), 0).await?;
     roo.run(&format!("policy add a --basic-auth {ANN} --rate-limit 100/s"), 0).await?;
+    roo.run("route add b.test:http 127.0.0.1:9 --policy a", 0).await?;
     for (noun, name) in [("route", "a.test:http"), ("policy", "a")] {
         let shown =
             async || Ok::<_, anyhow::Error>(roo.json(&format!("{noun} show {name} --json")).await?[noun].take());

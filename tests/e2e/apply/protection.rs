@@ -33,7 +33,7 @@ async fn dropping_a_protection_needs_consent() -> Result<()> {
     roo.pipe(&closed, "apply -", 0).await?;
     roo.run("route add b.test:http 127.0.0.1:9 --policy office", 0).await?;
     let moved = file("compress: true", "allow_clients: 192.0.2.0/24");
-    contains(&roo.pipe(&moved, "apply -", 1).await?, &["policy office would lose"])?;
+    contains(&roo.pipe(&moved, "apply -", 1).await?, &["route b.test:http would lose"])?;
     roo.pipe(&moved, "apply - --yes", 0).await.map(drop)
 }
 

@@ -11,6 +11,7 @@ async fn widening_a_list_is_confirmed_at_a_terminal() -> Result<()> {
     let roo = Cli::new(&context, &node.api);
     let (route, policy) = ("route add a.test:http 127.0.0.1:9", format!("policy add office --basic-auth {ANN}"));
     roo.run(&format!("{route} --allow-client 0.0.0.0/0"), 0).await?;
+    roo.run("route add b.test:http 127.0.0.1:9 --policy office", 0).await?;
     for add in [route, &policy] {
         roo.at_terminal("", &format!("{add} --allow-client 192.0.2.0/24"), 0).await?;
     }

@@ -243,7 +243,6 @@ def a_route_that_a_policy_would_close_is_not_called_less_protected(page):
     press(page, "Add route")
     expect(dialog.get_by_role("alert")).to_contain_text("This route would be closed")
     expect(dialog).not_to_contain_text("weakens")
-    switch(page, "Save and close routes")
     finish(page, "Add anyway")
     expect_status("own.test", 503)
     NODE.call("DELETE", "/roo/v1/kv/com.roo.host:own.test:http")

@@ -45,13 +45,10 @@ def restoring_a_password_needs_none(page):
     expect_admin(401)
 
 
-def a_new_password_weakens_nothing_but_a_new_user_does(_page):
-    for users, is_weaker in (
-        (["ann:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M="], False),
-        ([ANN, ANN.replace("ann", "bob")], True),
-    ):
+def a_new_password_or_user_needs_no_consent(_page):
+    for users in (["ann:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M="], [ANN, ANN.replace("ann", "bob")]):
         result = NODE.call("POST", f"/roo/v1/validate/{ADMIN}", {"to": UPSTREAM, "auth": {"basic": users}})
-        assert bool(result["weakens"]) == is_weaker, result
+        assert not result["weakens"], result
 
 
 def removing_a_protected_path_needs_consent(page):
@@ -78,7 +75,7 @@ def the_badge_shows_that_problems_are_omitted(page):
 run(
     restoring_an_open_version_needs_consent,
     restoring_a_password_needs_none,
-    a_new_password_weakens_nothing_but_a_new_user_does,
+    a_new_password_or_user_needs_no_consent,
     removing_a_protected_path_needs_consent,
     removing_the_policy_of_a_host_needs_consent,
     the_badge_shows_that_problems_are_omitted,

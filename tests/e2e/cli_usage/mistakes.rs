@@ -10,7 +10,8 @@ use crate::support::{Result, ensure};
 async fn a_route_that_will_not_do_what_was_meant_is_explained() -> Result<()> {
     let shell = Shell::start().await?;
     for (line, code, part) in [
-        ("route add a.test 127.0.0.1:9 --allow-addresses 192.168.1.0/24", 0, "use allow_clients"),
+        ("route add a.test 127.0.0.1:9 --allow-addresses 192.168.1.0/24", 2, "use allow_clients"),
+        ("route add a.test 127.0.0.1:9", 0, "added route"),
         ("route add b.test 127.0.0.1:9 --error-pages-html sorry.html", 0, "the content of a file, not its name"),
         ("route add c.test --respond index.html", 0, "the content of a file, not its name"),
         ("route add db.test:443:tcp 127.0.0.1:9", 0, "start with TLS and send this host name (SNI)"),
@@ -21,9 +22,6 @@ async fn a_route_that_will_not_do_what_was_meant_is_explained() -> Result<()> {
     ] {
         shell.roo(line).await?.expect(code, &[part])?;
     }
-
-    let status = shell.roo("status").await?.text();
-    ensure!(status.contains("route a.test:https has allow_addresses, which does not limit who can visit"), "{status}");
 
     shell.file("game.yml", "routes:\n  mc.test:25565:tcp: 127.0.0.1:9\n")?;
     let checked = shell.roo("check game.yml").await?.expect(0, &[])?;

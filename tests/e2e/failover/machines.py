@@ -263,7 +263,7 @@ def ipv6_only():
             ip(f"-n m1 address add 2001:db8::{host} dev lo")
         site.spawn(1, [sys.executable, "-m", "http.server", "-b", "2001:db8::5", "9000"])
         site.spawn(1, single_node())
-        route = json.dumps({"to": "http://app.test:9000", "allow_addresses": ["2001:db8::/64"]})
+        route = json.dumps({"to": "http://app.test:9000"})
         until("the route is accepted", lambda: api(1, "/roo/v1/kv/com.roo.host:shop.test:http", route)[0] == 200)
         until("the site is served", lambda: serves(f"{PUBLIC}1"))
 

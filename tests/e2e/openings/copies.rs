@@ -68,8 +68,9 @@ async fn a_rename_warns_of_what_stays_at_the_old_name() -> Result<()> {
         until(text, async || copy(&node.api, rename, 200, text).await).await?;
     }
 
-    let answer = node.api.call(Method::POST, &format!("/roo/v1/copy/{rename}"), "").await?;
-    ensure!(!answer.text().contains("a wider route"), "{}", answer.text());
+    run(&node, &format!("route add http://own.test --respond home --basic-auth {ANN}")).await?;
+    let rename = "own.test:http?to=new.test&rename=1&dry_run=1";
+    copy(&node.api, rename, 200, r#""losses":[]"#).await?;
     run(&node, "route add *:http --respond any").await?;
-    copy(&node.api, rename, 200, "a wider route").await
+    copy(&node.api, rename, 200, "for the requests that *:http takes").await
 }

@@ -20,7 +20,9 @@ async fn write(node: &Node, rule: &str, route: Value, expected: &str) -> Result<
         [(Method::POST, &dry_run, expected), (Method::PUT, &key, expected), (Method::PUT, &key, "")]
     {
         let answer = node.api.call(method, path, route.to_string()).await?;
-        let count = answer.json()?["warnings"].as_array().map_or(0, Vec::len);
+        // A confirmed write also names each protection that it has dropped.
+        let warnings = answer.json()?["warnings"].as_array().cloned().unwrap_or_default();
+        let count = warnings.iter().filter(|warning| !warning.to_string().contains("no longer has")).count();
         let is_expected = count == usize::from(!expected.is_empty()) && answer.text().contains(expected);
         ensure!(answer.status == 200 && is_expected, "{path}: expected {expected:?} in {}", answer.text());
     }

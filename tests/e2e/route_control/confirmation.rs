@@ -103,7 +103,7 @@ async fn a_write_that_drops_nothing_needs_no_confirmation() -> Result<()> {
         (Method::POST, "/roo/v1/txn", create.to_string(), 200),
         (Method::POST, "/roo/v1/txn", replace.to_string(), 200),
         (Method::PUT, ROUTE, json!({ "to": "http://127.0.0.1:10", "auth": login }).to_string(), 200),
-        (Method::PUT, &format!("{ROUTE}/hook/"), json!({ "to": BARE, "auth": "none" }).to_string(), 200),
+        (Method::PUT, &format!("{ROUTE}/api/"), BARE.to_owned(), 200),
         (Method::PUT, "/roo/v1/policies/staff", json!({ "auth": login }).to_string(), 200),
         (Method::PUT, ROUTE, json!({ "to": BARE, "policies": "staff" }).to_string(), 200),
     ] {

@@ -8,6 +8,7 @@ mod flags;
 mod history;
 mod pauses;
 mod placeholders;
+mod planner;
 mod policies;
 mod rules;
 mod scopes;

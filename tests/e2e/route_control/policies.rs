@@ -43,7 +43,7 @@ async fn a_policy_applies_to_all_its_routes_and_a_missing_one_closes_them() -> R
 
     contains(&roo(&node, "policy rm staff", 1).await?, &["a.test:http, b.test:http/x/"])?;
     let dropped = roo(&node, &format!("route add a.test:http {}", upstream.url()), 0).await?;
-    contains(&dropped, &["warning: route a.test:http no longer has the policy `staff`"])?;
+    contains(&dropped, &["warning: route a.test:http no longer has its list of denied clients"])?;
     contains(&roo(&node, "policy rm staff --force", 0).await?, &["route b.test:http/x/ is closed"])?;
     expect(&node, "b.test/x", None, 503).await?;
     contains(&roo(&node, "policy rm staff", 1).await?, &["there is no policy `staff`"])

@@ -17,13 +17,13 @@ async fn rules_are_written_scoped_listed_and_explained() -> Result<()> {
         &["keeps the protection", "com.roo.host:a.test:http/api/"],
     )?;
     let declared = roo(&node, &format!("route add a.test:http/api {api_url} --no-auth"), 0).await?;
-    ensure!(!declared.contains("warning"), "{declared}");
+    ensure!(declared.matches("warning").count() == 1 && declared.contains("no longer has basic"), "{declared}");
     ensure!(expect(&node, "a.test/api/x", None, 200).await?.text() == "api");
     expect(&node, "a.test/apix", None, 401).await?;
 
     let team = scoped(&node, "team", "com.roo.host:a.test:http/api/").await?;
     let beta =
-        json!({ "to": site_url, "auth": "none", "match": { "methods": ["POST"], "headers": { "X-Beta": "1" } } });
+        json!({ "to": "http://b", "auth": "none", "match": { "methods": ["POST"], "headers": { "X-Beta": "1" } } });
     let put = |key: &str, text: &str| {
         json!({ "success": [{ "op": "put", "key": format!("com.roo.host:{key}"), "text": text }] }).to_string()
     };

@@ -48,8 +48,9 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let edits_location =
         headers.response.edits(&LOCATION) || response_defaults.iter().any(|(name, _)| name == LOCATION);
     Some(Box::new(EditHeaders {
+        // Before the request's templates are taken out of its rules.
+        response_templates: Templates::take_for_response(&mut headers.response, &headers.request),
         request_templates: Templates::take(&mut headers.request),
-        response_templates: Templates::take(&mut headers.response),
         request: prepare(&headers.request, None),
         response: prepare(&headers.response, None),
         https_response: hsts.map(|hsts| prepare(&headers.response, Some(hsts))),

@@ -273,6 +273,16 @@ pub(crate) async fn remove(store: &Store, name: &str) -> Result<Revision, TokenE
     store.delete(&keys::token(name), None).await?.ok_or_else(unknown)
 }
 
+/// Whether the store has a token of this name that is no administrator's. It may have expired.
+pub(crate) async fn is_scoped(store: &Store, vault: &Vault, name: &str) -> Result<bool, roo_kv::Error> {
+    if !is_name(name) {
+        return Ok(false);
+    }
+    let key = keys::token(name);
+    let entry = store.get(&key, roo_kv::ReadLevel::Stale).await?;
+    Ok(entry.and_then(|entry| open(vault, &key, &entry.value).ok()).is_some_and(|record| !record.grant.admin))
+}
+
 fn check(name: &str, grant: &Grant) -> Result<(), TokenError> {
     if !is_name(name) {
         return Err(TokenError::BadName { name: name.to_owned() });

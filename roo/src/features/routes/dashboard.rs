@@ -49,6 +49,7 @@ impl TableBuilder {
         self.state.table.exempt_from_host_policies(host.clone());
         self.state.table.set_rule(&rule, route);
         self.state.dashboard_host = Some(host.clone());
+        self.state.dashboard_policy = login.as_ref().map(|login| login.policy.clone());
         self.note_name(&rule.origin);
         self.dashboard_sso = login.map(|login| SsoRoute { rule, document, login });
         Ok(())

@@ -8,7 +8,6 @@ use roo_proxy::{ExceptionFindings, PolicyFinding, RouteTable, RuleFinding};
 use roo_route::policy::PolicyName;
 use roo_route::{HostPattern, RuleKey};
 
-use super::literals::{USE_ALLOW_CLIENTS, USELESS_ALLOW_ADDRESSES, has_useless_allow_addresses};
 use super::{State, bypass};
 use crate::model::check::Check;
 use crate::store::keys;
@@ -119,14 +118,6 @@ impl State {
             all.extend(self.exception_findings(None).await.ineffective.into_iter().map(RouteFinding::from));
         }
         all
-    }
-
-    /// A write warns of these among its other values. The site stays open afterwards, so they are findings too.
-    pub(super) fn useless_allow_addresses(&self) -> impl Iterator<Item = RouteFinding> {
-        let rules = self.rules().filter(|rule| self.table.rule(rule).is_some_and(has_useless_allow_addresses));
-        rules.map(|rule| {
-            RouteFinding::of_host(&rule, format!("route {rule} {USELESS_ALLOW_ADDRESSES}"), USE_ALLOW_CLIENTS)
-        })
     }
 
     /// What a writer should know about the excepted paths of one host or of all. It includes what may be intended.

@@ -3,15 +3,10 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use roo_proxy::{IpNet, is_blocked_address};
 use roo_route::{DestinationHost, Route, RuleKey, Transport};
 use serde_json::Value;
 
 use super::{placeholders, value};
-
-pub(super) const USELESS_ALLOW_ADDRESSES: &str =
-    "has allow_addresses, which does not limit who can visit: it only lets Roo connect to blocked destinations";
-pub(super) const USE_ALLOW_CLIENTS: &str = "use allow_clients (--allow-client, roo.clients.allow)";
 
 /// Each continues a sentence that starts with the rule.
 pub(crate) fn warnings(route: &Route) -> Vec<String> {
@@ -24,8 +19,8 @@ pub(crate) fn warnings(route: &Route) -> Vec<String> {
             "cannot connect to {host}, which is only an address to listen on: write localhost or the service's address"
         ));
     }
-    if has_useless_allow_addresses(route) {
-        warnings.push(format!("{USELESS_ALLOW_ADDRESSES}. To admit only these clients, {USE_ALLOW_CLIENTS}"));
+    if roo_proxy::has_mistaken_allow_addresses(route) {
+        warnings.push(format!("is not served, because {}", roo_proxy::MISTAKEN_ALLOW_ADDRESSES));
     }
     if route.settings().redirects.iter().any(|redirect| redirect.to.contains("/{path}")) {
         warnings.push(
@@ -33,34 +28,6 @@ pub(crate) fn warnings(route: &Route) -> Vec<String> {
         );
     }
     warnings
-}
-
-/// Whether `allow_addresses` exempts nothing. Its author has then probably meant to restrict the clients.
-pub(super) fn has_useless_allow_addresses(route: &Route) -> bool {
-    !route.allow_addresses.is_empty() && !route.allow_addresses.iter().any(|network| may_exempt(network, route))
-}
-
-/// Whether `network`, an entry of `allow_addresses`, may exempt an address that the route connects to.
-fn may_exempt(network: &IpNet, route: &Route) -> bool {
-    /// The fields with which a route connects to more than its destinations.
-    const CALLS: [&str; 7] =
-        ["auth.forward", "auth.forward_first", "auth.jwt", "auth.oidc", "error_pages", "domains", "policies"];
-
-    // The filter also blocks Roo's own listeners, whose addresses are not known here.
-    let is_special = is_blocked_address(network.network()) || network.network().is_loopback();
-    let is_one_address = network.prefix_len() == network.max_prefix_len();
-
-    let exempts_destination = route.destinations().any(|to| match &to.host {
-        DestinationHost::Address(ip) => {
-            network.contains(ip) && (is_blocked_address(*ip) || ip.is_loopback() || is_one_address)
-        }
-        DestinationHost::Name(_) | DestinationHost::Service(_) => is_special,
-        DestinationHost::Unix(_) => false,
-    });
-
-    let document = value::document(route);
-    let has_calls = CALLS.iter().any(|path| !value::at(&document, path).is_null());
-    exempts_destination || has_calls && (is_special || is_one_address)
 }
 
 /// As [`warnings`], for the canonical document of a route or a named policy.

@@ -5,6 +5,7 @@ pub(crate) mod accepted;
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod bypass;
+pub(crate) mod change;
 pub(crate) mod cli;
 pub(crate) mod credentials;
 pub(crate) mod dashboard;
@@ -25,6 +26,7 @@ pub(crate) mod pause;
 pub(crate) mod placeholders;
 mod prepare;
 pub(crate) mod protections;
+mod scoped_routes;
 pub(crate) mod secrets;
 mod state;
 pub(crate) mod stopped;
@@ -32,6 +34,7 @@ mod stored_routes;
 pub(crate) mod suggest;
 mod summary;
 mod table_builder;
+mod targets;
 mod validate;
 pub(crate) mod value;
 mod version;
@@ -47,7 +50,7 @@ use roo_acme::Names;
 use roo_kv::{Key, Revision, WatchError};
 use roo_route::policy::NamedPolicy;
 use roo_route::{HostPattern, Origin, Route, Scheme};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
 pub(crate) use self::findings::{RouteFinding, SCRIPT};
 pub(crate) use self::names::certificate_keys;
@@ -73,6 +76,8 @@ use crate::store::vault::Vault;
 
 /// How long the response to a write waits for this node to serve it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a write waits for this node to have the routes that it must be planned against.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between attempts to decode a stored value that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -83,8 +88,8 @@ pub(crate) struct RouteCache(Opaque<Channels>);
 struct Channels {
     pages: watch::Receiver<Option<Routes>>,
     state: watch::Receiver<State>,
-    /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
-    applying: Arc<tokio::sync::Mutex<()>>,
+    /// See [`RouteCache::turn`].
+    turns: Arc<tokio::sync::Mutex<()>>,
     overrides: mpsc::Sender<(LocalOverrides, oneshot::Sender<()>)>,
 }
 
@@ -128,6 +133,23 @@ impl RouteCache {
         let applied = async { state.wait_for(|state| state.revisions.of(key) >= revision).await.is_ok() };
         let _ = tokio::time::timeout(APPLY_TIMEOUT, applied).await;
         self.state()
+    }
+
+    /// What this node serves once `is_current` holds of it. `None` after [`CATCH_UP_TIMEOUT`].
+    pub(crate) async fn state_when(&self, is_current: impl FnMut(&State) -> bool) -> Option<State> {
+        let mut state = self.0.state.clone();
+        let current = async { state.wait_for(is_current).await.ok().map(|state| State::clone(&state)) };
+        tokio::time::timeout(CATCH_UP_TIMEOUT, current).await.ok()?
+    }
+
+    /// Held during an apply, and during a write that changes a guard. Each of those outdates the plans of all others.
+    pub(crate) async fn turn(&self) -> OwnedMutexGuard<()> {
+        self.0.turns.clone().lock_owned().await
+    }
+
+    /// As [`RouteCache::turn`]; `None` if another write has the turn.
+    pub(crate) fn try_turn(&self) -> Option<OwnedMutexGuard<()>> {
+        self.0.turns.clone().try_lock_owned().ok()
     }
 
     /// The https origins that are served with a certificate stored under `name`, as the name of a host or a wildcard: its own,
@@ -215,7 +237,8 @@ pub(crate) fn publish(
     ));
     history::start(context);
     credentials::start_encrypting(context);
-    let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides }));
+    scoped_routes::start_marking(context);
+    let cache = RouteCache(Opaque::new(Channels { pages, state, turns: Arc::default(), overrides }));
     Ok(cache)
 }
 
@@ -287,15 +310,20 @@ async fn follow(
 
 #[cfg(test)]
 impl RouteCache {
-    /// One that follows no store.
-    fn detached() -> Self {
-        let applying = Default::default();
-        Self(Opaque::new(Channels {
-            pages: watch::channel(None).1,
-            state: watch::channel(State::default()).1,
-            applying,
-            overrides: mpsc::channel(1).0,
-        }))
+    /// One that follows `store`, and has no proxy.
+    fn without_proxy(store: &roo_kv::Store, vault: Arc<Vault>) -> Self {
+        let (sender, state) = watch::channel(State::default());
+        let mut watches = Watches::new(store, TableBuilder::PREFIXES);
+        tokio::spawn(async move {
+            let mut builder = TableBuilder::new(vault);
+            while let Ok(batches) = watches.next().await {
+                builder.apply_all(batches);
+                sender.send_replace(builder.state.clone());
+            }
+        });
+
+        let overrides = mpsc::channel(1).0;
+        Self(Opaque::new(Channels { pages: watch::channel(None).1, state, turns: Arc::default(), overrides }))
     }
 }
 

@@ -39,6 +39,8 @@ pub(crate) struct Copied {
     pub(crate) ok: Success,
     /// The new rules. The first is the copy of the rule in the path.
     pub(crate) rules: Vec<String>,
+    /// What the write has to confirm.
+    pub(crate) losses: Vec<String>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -191,11 +193,12 @@ pub(crate) struct Validation {
     pub(crate) ok: Success,
     pub(crate) rule: String,
     pub(crate) key: String,
-    #[schemars(with = "external::RouteDocument")]
-    pub(crate) route: Value,
-    /// The protections of the stored route that this one lacks.
+    /// Null for a removal.
+    #[schemars(with = "Option<external::RouteDocument>")]
+    pub(crate) route: Option<Value>,
+    /// The protections among `weakens` that this route drops.
     pub(crate) loses: Vec<String>,
-    /// With named policies merged in: the protections that it drops, and those that may admit more clients.
+    /// What the write would have to confirm, and then the items of `closes`.
     pub(crate) weakens: Vec<String>,
     /// The item of `weakens` that says that a policy with `hosts` would close the route.
     pub(crate) closes: Vec<String>,
@@ -208,7 +211,7 @@ pub(crate) struct Validation {
 pub(crate) struct PolicyValidation {
     pub(crate) ok: Success,
     pub(crate) name: String,
-    /// The protections of the stored policy that it drops, those that may admit more clients, and the routes that its `hosts` would close or open.
+    /// What the write would have to confirm, and then the items of `closes`.
     pub(crate) weakens: Vec<String>,
     /// The items of `weakens` that say that a route would be closed.
     pub(crate) closes: Vec<String>,

@@ -72,9 +72,11 @@ paths:
     post:
       operationId: validateRoute
       summary: a dry run of writing the body
-      description: the same errors and `warnings`; `changes` lists the differences, `loses` the protections that it would drop, and `weakens` also those that admit more clients, with named policies merged in; `closes` repeats those that close the route
+      description: the same errors and `warnings`; `changes` lists the differences, and `weakens` what the write would have to confirm, followed by the items of `closes`; `loses` names the protections that the route drops
       x-access: key
-      parameters: [{name: version, in: query, description: Checks this version of the history in place of the body., schema: {type: integer}}]
+      parameters:
+        - {name: version, in: query, description: Checks this version of the history in place of the body., schema: {type: integer}}
+        - {$ref: Remove}
       requestBody:
         required: true
         json: {$ref: RouteDocument}
@@ -87,9 +89,10 @@ paths:
       operationId: validatePolicy
       summary: the same for a named policy
       x-access: key
+      parameters: [{$ref: Remove}]
       requestBody: {required: true, json: {$ref: PolicyDocument}}
       responses: {"200": {description: The policy is valid., json: {$ref: PolicyValidation}}}
-      x-errors: {"400": [bad-policy], "409": [feature-level]}
+      x-errors: {"400": [bad-policy, bad-query], "409": [feature-level]}
   /roo/v1/password-hash:
     post:
       operationId: hashPassword
@@ -244,6 +247,7 @@ paths:
       x-errors: {"400": [bad-condition, bad-policy, bad-query], "404": [not-found], "409": [policy-in-use, protection-lost], "412": [conflict]}
 components:
   parameters:
+    Remove: {name: remove, in: query, description: Checks a removal in place of the body., schema: {type: boolean}}
     Rule:
       name: rule
       in: path

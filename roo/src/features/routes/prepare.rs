@@ -1,11 +1,10 @@
 //! What every route and named policy goes through before it is stored: from the API, a file or labels.
 
 use std::borrow::Cow;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use roo_kv::{Key, SealError};
-use roo_proxy::RouteTable;
 use roo_route::fields::{self, Field};
 use roo_route::policy::{NamedPolicy, PolicyName};
 use roo_route::{Route, RouteError, RuleKey};
@@ -36,6 +35,18 @@ pub(crate) enum Refusal {
     PublishesDownloads(PathBuf),
     #[error("a token for hosts may not change `domains.ask`, which takes the requests of other names")]
     AsksForDomains,
+    #[error(
+        "only an administrator may route to {0}, since a protected route that this token may not write leads there"
+    )]
+    PublishesProtected(String),
+    #[error("this token may not name the policy {0}, since it may not read the credentials that the policy sends")]
+    TakesCredentials(PolicyName),
+    #[error("only an administrator may write the route {0}, since other routes use its port in another way")]
+    ChangesPort(Box<RuleKey>),
+    #[error(
+        "this token may not change the protection of {0}, since hosts that it may not write inherit from that route"
+    )]
+    PassesProtectionOn(Box<RuleKey>),
 }
 
 /// Returns the document that the write replaces, with its secrets, or null. `None` skips the checks that need it.
@@ -109,27 +120,6 @@ pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>
 }
 
 impl Writer {
-    /// A scoped token must not take a host out of a login for all sites by serving it over TCP.
-    pub(crate) fn check_login(self, table: &RouteTable, rule: &RuleKey) -> Result<(), Refusal> {
-        let policy = table.bypassed_login(rule).filter(|_| matches!(self, Self::Scoped { .. }));
-        policy.map_or(Ok(()), |policy| Err(Refusal::AvoidsLogin(Box::new(rule.clone()), policy.clone())))
-    }
-
-    /// A scoped token must not give a URL to the files that an application authorises.
-    pub(crate) fn check_directory(self, table: &RouteTable, directory: Option<&Path>) -> Result<(), Refusal> {
-        match directory {
-            Some(directory) if matches!(self, Self::Scoped { .. }) && table.is_accel_directory(directory) => {
-                Err(Refusal::PublishesDownloads(directory.to_owned()))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// As [`Writer::check_directory`], for a policy's `files.root`.
-    pub(crate) fn check_policy_directory(self, table: &RouteTable, policy: &NamedPolicy) -> Result<(), Refusal> {
-        self.check_directory(table, value::policy_document(policy)["files"]["root"].as_str().map(Path::new))
-    }
-
     fn check(self, admin_field: impl FnOnce() -> Option<&'static Field>) -> Result<(), Refusal> {
         matches!(self, Self::Scoped { .. })
             .then(admin_field)
@@ -139,15 +129,6 @@ impl Writer {
 }
 
 impl Prepared {
-    /// For a writer that may not add customer domains. It may keep the `domains` of the `stored` document.
-    pub(crate) fn check_keeps_domains(&self, stored: &Value) -> Result<(), Refusal> {
-        let asks = self.route.settings().domains.ask.is_some();
-        if asks && value::document(&self.route)["domains"] != stored["domains"] {
-            return Err(Refusal::AsksForDomains);
-        }
-        Ok(())
-    }
-
     /// The value to store. That is the user's `text` if it has no secrets and every node reads it as this route.
     pub(crate) fn seal(&self, vault: &Vault, key: &Key, text: Option<Bytes>) -> Result<Bytes, SealError> {
         let is_same = |text: &Bytes| Route::parse(text).is_ok_and(|read| read == self.route);

@@ -1,12 +1,10 @@
-//! What protects a route, and what a new version of it would lose. The CLI, an apply and the dashboard ask before such a write.
+//! What protects a route, and what another version of it lacks. [`change`](super::change) decides which versions to compare.
 
 use std::collections::HashSet;
 use std::fmt;
 
-use roo_route::Route;
 use roo_route::fields::{self, Field, Kind};
 use roo_route::parse::revocation_list::has_older_list;
-use roo_route::policy::{NamedPolicy, PolicyName};
 use serde_json::{Value, json};
 
 use super::value;
@@ -17,7 +15,7 @@ const OPTIONAL: &str = "client_tls.optional";
 const MIN_VERSION: &str = "client_tls.min_version";
 const CLIENT_CERTIFICATE: &str = "tls.client_certificate";
 const INSECURE: &str = "tls.insecure";
-const CDN_CACHE: &str = "cdn_cache";
+pub(super) const CDN_CACHE: &str = "cdn_cache";
 const OIDC: &str = "auth.oidc";
 const OIDC_ALLOW: &str = "auth.oidc.allow";
 const OIDC_CLAIMS: &str = "auth.oidc.allow.claims";
@@ -31,8 +29,8 @@ fn protecting() -> impl Iterator<Item = (&'static str, &'static str, &'static st
 /// How a new version protects less. As text, it continues a sentence that starts with the route or the policy.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Loss {
-    /// A protection is gone: what it was, and its field.
-    Dropped(String),
+    /// The protection in this field is gone. The text says what it was.
+    Dropped(&'static str, String),
     /// The list in this field admits more clients.
     Widened(&'static str),
     /// This field has other credentials or another provider, which cannot be compared.
@@ -40,15 +38,25 @@ pub(crate) enum Loss {
 }
 
 impl Loss {
-    /// Adding a user or rotating a key is routine, and must not stop a script.
-    pub(crate) fn needs_consent(&self) -> bool {
-        !matches!(self, Self::Replaced(_))
+    /// Whether it is about a login, a client list or the client's handshake, and not about a limit, HSTS or the upstream.
+    pub(crate) fn concerns_clients(&self) -> bool {
+        let (Self::Dropped(field, _) | Self::Widened(field) | Self::Replaced(field)) = self;
+        field.split('.').next().is_some_and(is_access_field)
+    }
+
+    /// Adding a user or rotating a key is routine, and must not stop a script. Neither must a lost limit.
+    pub(crate) fn needs_confirmation(&self) -> bool {
+        match self {
+            Self::Replaced(_) => false,
+            Self::Dropped(INSECURE, _) => true,
+            Self::Dropped(..) | Self::Widened(_) => self.concerns_clients(),
+        }
     }
 
     /// Describes the change for a write that has been applied.
     pub(crate) fn describe_applied(&self) -> String {
         match self {
-            Self::Dropped(what) => format!("no longer has {what}"),
+            Self::Dropped(_, what) => format!("no longer has {what}"),
             Self::Widened(field) | Self::Replaced(field) => format!("may admit clients that `{field}` refused"),
         }
     }
@@ -57,7 +65,7 @@ impl Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Dropped(what) => write!(f, "would lose {what}"),
+            Self::Dropped(_, what) => write!(f, "would lose {what}"),
             Self::Widened(field) | Self::Replaced(field) => write!(f, "may admit clients that `{field}` refuses now"),
         }
     }
@@ -70,7 +78,12 @@ pub(crate) fn weakened(before: &Value, after: &Value) -> Vec<Loss> {
     let restricting = fields::all().iter().filter(|field| field.restricts_access() || field.path() == CLIENT_CA);
     let kept = restricting.filter(|field| !is_named(field) && !field.parent().is_some_and(is_named));
     let changed: Vec<Loss> = kept.filter_map(|field| changed(field, before, after)).collect();
-    dropped.into_iter().map(|(_, what)| Loss::Dropped(what)).chain(changed).chain(older_list(before, after)).collect()
+    dropped
+        .into_iter()
+        .map(|(field, what)| Loss::Dropped(field, what))
+        .chain(changed)
+        .chain(older_list(before, after))
+        .collect()
 }
 
 fn older_list(before: &Value, after: &Value) -> Option<Loss> {
@@ -81,16 +94,14 @@ fn older_list(before: &Value, after: &Value) -> Option<Loss> {
     (before != after && has_older_list(before, after)).then_some(Loss::Widened(CLIENT_CRL))
 }
 
-/// As [`weakened`], with the named policies merged in if `policy` finds them all.
-pub(crate) fn weakened_route<'a>(
-    before: &Route,
-    after: &Route,
-    policy: impl Fn(&PolicyName) -> Option<&'a NamedPolicy>,
-) -> Vec<Loss> {
-    match (before.with_policies(&policy), after.with_policies(&policy)) {
-        (Ok(before), Ok(after)) => weakened(&value::document(&before), &value::document(&after)),
-        _ => weakened(&value::document(before), &value::document(after)),
-    }
+/// The fields of a document that decide which clients are admitted.
+pub(crate) fn access_part(document: &Value) -> Value {
+    let members = document.as_object().into_iter().flatten().filter(|(name, _)| is_access_field(name));
+    Value::Object(members.map(|(name, value)| (name.clone(), value.clone())).collect())
+}
+
+fn is_access_field(name: &str) -> bool {
+    fields::get(name).is_some_and(Field::protects)
 }
 
 fn changed(field: &'static Field, before: &Value, after: &Value) -> Option<Loss> {
@@ -245,7 +256,41 @@ mod tests {
     fn a_dropped_field_is_reported_once() {
         for before in [json!({ "client_tls": { "ca": "PEM" } }), json!({ "allow_clients": ["10.0.0.0/8"] })] {
             let losses = weakened(&before, &json!({}));
-            assert!(matches!(losses[..], [Loss::Dropped(_)]), "{losses:?}");
+            assert!(matches!(losses[..], [Loss::Dropped(..)]), "{losses:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_weaker_route_loses_a_protection() {
+        let required = json!({ "client_tls": { "ca": "PEM" } });
+        for (mut strong, mut weak, setting, needs_confirmation) in [
+            (required.clone(), json!({}), "client_tls.ca", true),
+            (required, json!({ "client_tls": { "ca": "PEM", "optional": true } }), "client_tls.optional", true),
+            (json!({ "client_tls": { "min_version": "1.3" } }), json!({}), "client_tls.min_version", true),
+            (json!({}), json!({ "tls": { "insecure": true } }), "tls.insecure", true),
+            (json!({ "auth": { "basic": ["ann:<redacted>"] } }), json!({}), "auth.basic", true),
+            (json!({ "auth": { "forward": "http://auth" } }), json!({ "auth": "none" }), "auth.forward", true),
+            (json!({ "allow_clients": [] }), json!({}), "allow_clients", true),
+            (json!({ "deny_clients": ["10.0.0.0/8"] }), json!({}), "deny_clients", true),
+            (
+                json!({ "allow_clients": ["10.0.0.0/8"] }),
+                json!({ "allow_clients": ["0.0.0.0/0"] }),
+                "allow_clients",
+                true,
+            ),
+            (json!({ "policies": ["a", "staff"] }), json!({ "policies": ["a"] }), "`staff`", true),
+            (json!({ "tls": { "client_certificate": "billing" } }), json!({}), "tls.client_certificate", false),
+            (json!({ "rate_limit": "10/s" }), json!({}), "rate_limit", false),
+            (json!({ "max_in_flight": 5 }), json!({}), "max_in_flight", false),
+            (json!({ "max_body_bytes": 5 }), json!({}), "max_body_bytes", false),
+            (json!({ "hsts": true }), json!({}), "hsts", false),
+        ] {
+            strong["to"] = json!("https://a");
+            weak["to"] = json!("https://a");
+            let lost = weakened(&strong, &weak);
+            assert!(matches!(&lost[..], [one] if one.to_string().contains(setting)), "{setting}: {lost:?}");
+            assert_eq!(lost[0].needs_confirmation(), needs_confirmation, "{setting}");
+            assert!(!weakened(&weak, &strong).iter().any(Loss::needs_confirmation), "{setting}");
         }
     }
 
@@ -254,7 +299,8 @@ mod tests {
         let (own, all) = (json!({ "groups": ["admins"] }), json!({ "domains": ["shop.example"] }));
         let login = |allow: &Value, also: Value| json!({ "auth": { "oidc": { "allow": allow, "allow_also": also } } });
         let both = login(&own, json!([{ "allow": all }]));
-        let needs_consent = |before: &Value, after: &Value| weakened(before, after).iter().any(Loss::needs_consent);
+        let needs_consent =
+            |before: &Value, after: &Value| weakened(before, after).iter().any(Loss::needs_confirmation);
         for alone in [login(&own, Value::Null), login(&all, Value::Null)] {
             assert!(needs_consent(&both, &alone) && !needs_consent(&alone, &both), "{alone}");
         }

@@ -24,6 +24,8 @@ pub(crate) struct State {
     pub(crate) domains: super::domains::Domains,
     pub(crate) table: RouteTable,
     pub(super) dashboard_host: Option<HostName>,
+    /// `--dashboard-oidc-policy`.
+    pub(super) dashboard_policy: Option<PolicyName>,
     /// The names in `--address-lists`.
     pub(super) address_lists: Arc<[String]>,
     pub(super) unix_upstreams: Arc<[PathBuf]>,
@@ -70,6 +72,18 @@ impl State {
         let prefix = format!("{}{prefix}", keys::ROUTE_PREFIX);
         let routes = Key::try_from(prefix.clone()).ok().map(|from| self.routes.range(from..));
         routes.into_iter().flatten().take_while(move |(key, _)| key.as_str().starts_with(&prefix))
+    }
+
+    /// It has every write of a route or a policy up to this revision.
+    pub(crate) fn revision(&self) -> Revision {
+        self.revisions.routes.max(self.revisions.policies)
+    }
+
+    /// When the route or the policy under `key` was written; `None` if there is none.
+    pub(crate) fn revision_of(&self, key: &Key) -> Option<Revision> {
+        let policy = || Some(self.policies.get(&super::change::policy_of(key)?)?.revision);
+        // A policy that was restored without its settings has the revision 0, and no key.
+        self.routes.get(key).map(|stored| stored.revision).or_else(policy).filter(|revision| revision.0 > 0)
     }
 
     /// A policy that is stored and valid.
@@ -172,7 +186,7 @@ impl State {
         let may_be_closed = move |stored: &Stored| {
             has_host_policies
                 || stored.served.as_ref().is_none_or(|origin| self.table.is_protected(&origin.host))
-                || stored.route().is_none_or(Route::restricts_access)
+                || stored.route().is_none_or(|route| route.restricts_access() || !route.allow_addresses.is_empty())
         };
         let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
         let is_reserved = move |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));

@@ -6,15 +6,18 @@ use std::ops::Deref;
 use roo_kv::Key;
 use roo_proxy::ChangeLog;
 use roo_route::SWARM_SOURCE_PREFIX;
-use rpds::RedBlackTreeMapSync;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::Stored;
+use super::targets::Target;
 
 /// All routes at one revision, by key. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Routes {
     by_key: RedBlackTreeMapSync<Key, Stored>,
     log: ChangeLog<Key>,
+    /// The [ID](Target::id) of each target of a route, with the route's key. `None` sorts before all keys, for searches.
+    by_target: RedBlackTreeSetSync<(String, Option<Key>)>,
     /// How many come from the labels of Swarm services.
     from_swarm: usize,
 }
@@ -22,6 +25,10 @@ pub(crate) struct Routes {
 impl Routes {
     pub(crate) fn insert(&mut self, key: Key, stored: Stored) {
         self.from_swarm -= usize::from(self.has_source(&key, SWARM_SOURCE_PREFIX));
+        self.forget_targets(&key);
+        for target in stored.route().into_iter().flat_map(Target::of_route) {
+            self.by_target.insert_mut((target.id, Some(key.clone())));
+        }
         self.by_key.insert_mut(key.clone(), stored);
         self.from_swarm += usize::from(self.has_source(&key, SWARM_SOURCE_PREFIX));
         self.log.record(&key);
@@ -29,8 +36,23 @@ impl Routes {
 
     pub(crate) fn remove(&mut self, key: &Key) {
         self.from_swarm -= usize::from(self.has_source(key, SWARM_SOURCE_PREFIX));
+        self.forget_targets(key);
         self.by_key.remove_mut(key);
         self.log.record(key);
+    }
+
+    fn forget_targets(&mut self, key: &Key) {
+        for target in self.by_key.get(key).and_then(Stored::route).into_iter().flat_map(Target::of_route) {
+            self.by_target.remove_mut(&(target.id, Some(key.clone())));
+        }
+    }
+
+    /// The keys of the routes that lead to `target`, to something in it, or to something that contains it.
+    pub(super) fn with_target<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = &'a Key> {
+        let from = move |id: &str| self.by_target.range((id.to_owned(), None)..);
+        let inner = from(&target.id).take_while(|(id, _)| id.starts_with(&target.id));
+        let outer = target.parents().flat_map(move |parent| from(parent).take_while(move |(id, _)| id == parent));
+        inner.chain(outer).filter_map(|(_, key)| key.as_ref())
     }
 
     /// The keys that were written or removed since `before`. `None` if any key may have been.

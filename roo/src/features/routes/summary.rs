@@ -47,7 +47,7 @@ impl Summary {
         tracing::debug!(rules = state.routes.size(), "computing the findings of the route table");
         let client_tls = state.table.client_tls_validities().into_iter();
         let mut summary = Self {
-            findings: state.table_findings().into_iter().chain(state.useless_allow_addresses()).collect(),
+            findings: state.table_findings(),
             has_excepted_paths: state.table.has_excepted_paths(),
             closed: state.all_closed().map(|(key, warning)| (key.clone(), warning)).collect(),
             client_tls: client_tls.map(|(rule, validities)| (rule.clone(), validities.to_vec())).collect(),

@@ -139,7 +139,7 @@ pub(crate) fn policy_set(name: &PolicyName) -> Key {
     known(format!("{POLICY_SET_PREFIX}{name}"))
 }
 
-/// The key that every transaction of an apply compares and rewrites.
+/// The key that every planned write of routes or policies compares. An apply rewrites it, and so does a change of a guard.
 pub(crate) fn last_apply() -> Key {
     known(format!("{APPLY_PREFIX}last"))
 }

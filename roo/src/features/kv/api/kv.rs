@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use roo_kv::{Entry, Key, Op, OpResult, Revision, Scan, Txn};
+use roo_kv::{Entry, Key, Op, OpResult, Revision, Scan};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -20,11 +20,11 @@ use crate::api::entry::{entry_headers, revision_header, written_headers};
 use crate::api::query::{LevelName, flag};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights, error, key};
 use crate::features::kv::api::visible::{self, facts};
-use crate::features::routes::api::{RoutesApi, Shared, confirmation, route_write};
+use crate::features::routes::api::commit::{self, Author, Committed};
+use crate::features::routes::api::{RoutesApi, Shared, route_write};
 use crate::model::OK;
 use crate::model::store::{KeyChanged, KeyPage, Listed};
 use crate::opaque::Opaque;
-use crate::store::keys;
 
 /// Entries on a page, where the caller sets no limit.
 const LIMIT_DEFAULT: usize = roo_kv::PAGE_ENTRIES_MAX;
@@ -158,7 +158,7 @@ async fn delete(api: &RoutesApi, rights: &Rights, head: &Parts) -> Result<Respon
     let condition = Condition::of(&head.headers)?.and_previous(query.prev_revision);
     key::writable(&key)?;
     let done = conditionally(api, rights, &key, &condition, &query, Op::Delete { key: key.clone() }).await?;
-    if done.result == (OpResult::Delete { existed: false }) {
+    if done.committed.outcome.results.last() == Some(&OpResult::Delete { existed: false }) {
         return Err(absent(&key, done.revision));
     }
     Ok(done.respond(api, rights, &key, query.prev, revision_header(done.revision)).await)
@@ -169,13 +169,12 @@ struct Done {
     revision: Revision,
     /// What was there before, if it was asked for.
     previous: Option<Entry>,
-    result: OpResult,
-    routes_before: Option<Box<roo_proxy::RouteTable>>,
+    committed: Committed,
 }
 
 impl Done {
     async fn respond(&self, api: &RoutesApi, rights: &Rights, key: &Key, prev: bool, headers: HeaderMap) -> Response {
-        let warnings = route_write::warnings(api, rights, self.routes_before.as_deref(), &[key], self.revision).await;
+        let warnings = route_write::warnings(api, rights, &self.committed, &[key]).await;
         let prev = prev.then(|| self.previous.as_ref().map(|entry| facts(api, key, entry)));
         // Strings and numbers always serialize.
         let json = serde_json::to_vec(&KeyChanged { ok: OK, prev, revision: self.revision.0, warnings });
@@ -192,30 +191,13 @@ async fn conditionally(
     query: &WriteQuery,
     op: Op,
 ) -> Result<Done, ApiError> {
-    // Boxed, so that it does not enlarge the future of every write.
-    if !query.confirm
-        && key.as_str().starts_with(keys::ROUTE_PREFIX)
-        && let Some(refusal) = Box::pin(confirmation::refusal(api, rights, std::slice::from_ref(&op))).await?
-    {
-        return Err(Box::pin(api.refuse_if(key, condition, refusal)).await);
-    }
+    let ops = if query.prev { vec![Op::Get { key: key.clone() }, op] } else { vec![op] };
+    let author = Author { rights, via: "api", is_confirmed: query.confirm };
+    let committed = commit::commit_if(api, author, key, condition, ops).await?;
 
-    let get = Op::Get { key: key.clone() };
-    let mut success = if query.prev { vec![get.clone(), op] } else { vec![op] };
-    let asked = success.len();
-    let routes_before = route_write::table_before(api, &success);
-    route_write::attribute(rights, "api", &mut success);
-    let txn = Txn { compare: condition.compare(key), success, failure: vec![get] };
-    let mut outcome = api.write(txn).await?;
-    outcome.results.truncate(asked);
-    let result = outcome.results.pop();
-    let found = |result: Option<OpResult>| if let Some(OpResult::Get(entry)) = result { entry } else { None };
-    match result {
-        Some(result) if outcome.succeeded => {
-            Ok(Done { revision: outcome.revision, previous: found(outcome.results.pop()), result, routes_before })
-        }
-        current => Err(condition::failed(key, outcome.revision, found(current).as_ref())),
-    }
+    let previous =
+        if let Some(OpResult::Get(entry)) = committed.outcome.results.first() { entry.clone() } else { None };
+    Ok(Done { revision: committed.outcome.revision, previous, committed })
 }
 
 /// `GET /roo/v1/kvs`: everything that the caller may read.

@@ -17,8 +17,9 @@ use crate::api::entry::revision_header;
 use crate::api::query::flag;
 use crate::api::{ApiError, InQuery, Json, Rights, key};
 use crate::features::kv::api::visible::facts;
+use crate::features::routes::api::commit::{self, Author};
 use crate::features::routes::api::policies::NewUsers;
-use crate::features::routes::api::{RoutesApi, Shared, confirmation, route_write};
+use crate::features::routes::api::{RoutesApi, Shared, route_write};
 use crate::input::json;
 use crate::model::store::{self, Comparison, Operation, OperationResult, Transaction, TransactionResult};
 
@@ -79,55 +80,22 @@ pub(crate) async fn run(
         lease::takes(&api, &rights, id).await?;
     }
 
-    let [on_success, on_failure] =
-        if query.confirm { [None, None] } else { empty_unconfirmed_branches(&api, &rights, &mut txn).await? };
     steps.iter().for_each(|steps| steps.begin(&txn));
-    let before =
-        route_write::table_before(&api, &txn.success).or_else(|| route_write::table_before(&api, &txn.failure));
-    let outcome = api.write(attributed(&rights, txn.clone())).await?;
+    let author = Author { rights: &rights, via: "txn", is_confirmed: query.confirm };
+    let committed = commit::commit(&api, author, txn.clone()).await?;
+    let outcome = &committed.outcome;
     steps.iter().for_each(|steps| steps.end(outcome.succeeded));
-    if let Some(refusal) = if outcome.succeeded { on_success } else { on_failure } {
-        return Err(refusal);
-    }
 
     let ops = if outcome.succeeded { &txn.success } else { &txn.failure };
     let results = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let written: Vec<&Key> = ops.iter().zip(&outcome.results).filter_map(written_key).collect();
-    let warnings = route_write::warnings(&api, &rights, before.as_deref(), &written, outcome.revision).await;
+    let warnings = route_write::warnings(&api, &rights, &committed, &written).await;
     let answer = TransactionResult { succeeded: outcome.succeeded, revision: outcome.revision.0, results, warnings };
     let response = (revision_header(outcome.revision), Json(answer)).into_response();
     Ok(match ops.iter().all(Op::is_read) {
         true => api.transit.send(response).await,
         false => api.transit.send_written(response, outcome.revision, outcome.succeeded).await,
     })
-}
-
-/// Removes the operations of each branch that would drop a protection, and returns the errors for `success` and `failure`.
-/// The transaction still runs, because only its comparisons can tell whether it takes such a branch.
-async fn empty_unconfirmed_branches(
-    api: &RoutesApi,
-    rights: &Rights,
-    txn: &mut Txn,
-) -> Result<[Option<ApiError>; 2], ApiError> {
-    let mut refusals = [None, None];
-    for (ops, refusal) in [&mut txn.success, &mut txn.failure].into_iter().zip(&mut refusals) {
-        if ops.iter().any(route_write::changes_route) {
-            *refusal = confirmation::refusal(api, rights, ops).await?;
-        }
-        if refusal.is_some() {
-            ops.clear();
-        }
-    }
-    Ok(refusals)
-}
-
-/// `txn` with its author for the route history, if it has room for that.
-fn attributed(rights: &Rights, mut txn: Txn) -> Txn {
-    if txn.success.len().max(txn.failure.len()) < roo_kv::TXN_OPS_MAX {
-        route_write::attribute(rights, "txn", &mut txn.success);
-        route_write::attribute(rights, "txn", &mut txn.failure);
-    }
-    txn
 }
 
 fn written_key<'a>((op, result): (&'a Op, &OpResult)) -> Option<&'a Key> {

@@ -59,10 +59,7 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
     let branches: Branches = input::json::parse(&document).unwrap_or_default();
     let on_success = route_changes(client, &branches.success).await?;
     let on_failure = route_changes(client, &branches.failure).await?;
-    let risks: Vec<String> = on_success.iter().chain(&on_failure).flat_map(Change::risks).collect();
     let mut confirmation = args.consent.confirmation(from_stdin);
-    confirmation.ask(&risks)?;
-
     let body = confirmation.send(client, Method::POST, "/roo/v1/txn", Bytes::from(document)).await?;
     let TransactionResult { succeeded, revision, results, .. } = client::parse(&body)?;
     if client.json {

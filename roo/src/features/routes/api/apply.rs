@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use roo_kv::{Key, Op, Revision, Txn};
+use roo_kv::{Op, Revision, Txn};
 use roo_route::RuleKey;
 use serde::Deserialize;
 
@@ -17,8 +17,9 @@ use crate::api::entry::revision_header;
 use crate::api::{ApiError, InQuery, Json, Rights, query};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryKind};
 use crate::features::routes::apply::{self, Applier, Caller, Error, desired};
+use crate::features::routes::change::checks::Permissions;
 use crate::features::routes::history::Author;
-use crate::features::routes::{Writer, web_root};
+use crate::features::routes::web_root;
 use crate::input::json;
 use crate::model::ErrorDetails;
 use crate::store::keys;
@@ -53,8 +54,7 @@ pub(crate) async fn apply(
 ) -> Result<Response, ApiError> {
     let body = api.transit.receive(body, "a set of routes as JSON", BODY_BYTES_MAX).await?;
     rights.check_write_any()?;
-    let writer = route_write::writer(&rights);
-    let caller = Arc::new(ApiCaller { writer, rights, steps: steps.map(|Extension(steps)| steps) });
+    let caller = Arc::new(ApiCaller { rights, steps: steps.map(|Extension(steps)| steps) });
     let parser = caller.clone();
     let request = spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
     let request = ApplyRequest { is_imported: query?.imported, ..request };
@@ -110,7 +110,6 @@ fn applier(api: &RoutesApi) -> Applier {
 }
 
 struct ApiCaller {
-    writer: Writer,
     rights: Rights,
     steps: Option<Steps>,
 }
@@ -133,20 +132,8 @@ impl Caller for ApiCaller {
         route_write::author(&self.rights, "apply")
     }
 
-    fn writer(&self) -> Writer {
-        self.writer
-    }
-
-    fn may_read(&self, key: &Key) -> bool {
-        self.rights.may_read(key.as_str())
-    }
-
-    fn may_write(&self, key: &Key) -> bool {
-        self.rights.may_write(key.as_str())
-    }
-
-    fn may_add_domains(&self, key: &Key) -> bool {
-        self.rights.may_add_domains(key.as_str())
+    fn permissions(&self) -> &dyn Permissions {
+        &self.rights
     }
 
     fn before_write(&self, success: Vec<Op>) {

@@ -8,18 +8,20 @@ use std::collections::BTreeSet;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use roo_kv::{Entry, Key, Op, ReadLevel, Txn};
-use roo_proxy::RouteTable;
+use roo_proxy::{Inheritance, RouteTable};
 use roo_route::policy::Exception;
-use roo_route::{HostPattern, Route, RuleKey};
+use roo_route::{Route, RuleKey};
 use serde::Deserialize;
 
+use super::commit::{self, Author};
 use super::policies::NewUsers;
 use super::routes::rule_in;
-use super::{RoutesApi, Shared, confirmation, history, route_write};
+use super::{RoutesApi, Shared, history, route_write};
 use crate::api::condition::Condition;
 use crate::api::query::flag;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::apply::SOURCE_PREFIX;
+use crate::features::routes::change::{Change, Plan, effect};
 use crate::features::routes::model::Copied;
 use crate::features::routes::{self, Prepared, protections, value};
 use crate::model::OK;
@@ -70,9 +72,12 @@ pub(super) async fn copy(
         copies.push(copy);
     }
 
-    let mut after = before.clone();
-    after.table.change_rules(copies.iter().map(|copy| (copy.to.clone(), Some(copy.prepared.route.clone()))));
-    after.table.change_rules(copies.iter().filter(|_| query.rename).map(|copy| (copy.from.clone(), None)));
+    let mut change = Change::default();
+    for copy in &copies {
+        change.routes.insert(copy.to.clone(), Some(copy.prepared.route.clone()));
+        change.routes.extend(query.rename.then(|| (copy.from.clone(), None)));
+    }
+    let Plan { before, after, losses, .. } = commit::plan(&api, &rights, before, change).await?;
     copies.iter().try_for_each(|copy| check_protections(&before.table, &after.table, copy))?;
 
     let is_shown = |key: &Key| rights.may_read(key.as_str());
@@ -80,22 +85,16 @@ pub(super) async fn copy(
     warnings.extend(lost_pauses(&before, &copies));
     warnings.extend(lost_exceptions(&before.table, &after.table, &copies));
     if query.rename {
-        let loss = rename_loss(&before, &from);
-        if !query.confirm
-            && !query.dry_run
-            && let Some(refusal) = confirmation::error(Vec::from_iter(loss.clone()))
-        {
-            return Err(refusal);
-        }
-        warnings.extend(loss);
         warnings.extend(rename_warnings(&before, &from));
     }
     warnings.extend(after.opening_warnings(&before.table, &[from, to], is_shown).await);
 
     if !query.dry_run {
-        write(&api, &rights, &copies, query.rename).await?;
+        let author = Author { rights: &rights, via: "api", is_confirmed: query.confirm };
+        write(&api, author, &copies, query.rename).await?;
     }
-    Ok(Json(Copied { ok: OK, rules: copies.iter().map(|copy| copy.to.to_string()).collect(), warnings }))
+    let rules = copies.iter().map(|copy| copy.to.to_string()).collect();
+    Ok(Json(Copied { ok: OK, rules, losses: effect::to_confirm(&losses, is_shown), warnings }))
 }
 
 /// A caller who may only read a route must not use its secrets elsewhere.
@@ -176,13 +175,26 @@ fn check_protections(before: &RouteTable, after: &RouteTable, copy: &RuleCopy) -
         Some(reason) if old.settings().closed.is_none() => Some(format!("would be closed: {reason}")),
         _ => {
             let losses = protections::weakened(&value::document(old), &value::document(new));
-            losses.iter().find(|loss| loss.needs_consent()).map(ToString::to_string)
+            losses
+                .iter()
+                .find(|loss| loss.needs_confirmation())
+                .map(ToString::to_string)
+                .or_else(|| lost_inheritance(before, after, copy))
         }
     };
     problem.map_or(Ok(()), |problem| {
         let hint = "give the new host the same TLS settings and policies first, or add the route by hand";
         Err(ApiError::bad_request("bad-route", format!("as {to}, the route {from} {problem}")).hint(hint))
     })
+}
+
+/// A route may inherit a login for only some of its requests, from a route that is not copied.
+fn lost_inheritance(before: &RouteTable, after: &RouteTable, RuleCopy { from, to, .. }: &RuleCopy) -> Option<String> {
+    let mut kept = after.rule(to)?.restrictions().names();
+    kept.extend(after.inheritance(to).iter().flat_map(Inheritance::fields));
+
+    let lost = before.inheritance(from).into_iter().find(|one| one.fields().iter().any(|field| !kept.contains(field)));
+    lost.map(|one| format!("would lose what it inherits for some requests ({})", one.fields().join(", ")))
 }
 
 /// A pause belongs to a name, so it is not copied.
@@ -210,12 +222,6 @@ fn lost_exceptions(before: &RouteTable, after: &RouteTable, copies: &[RuleCopy])
     warnings
 }
 
-fn rename_loss(before: &routes::State, from: &RuleKey) -> Option<String> {
-    let is_protected = before.table.rule(from).is_some_and(Route::is_protected);
-    (is_protected && may_have_wider_route(before, from))
-        .then(|| format!("if a wider route takes the requests for {from}, they lose this route's protection"))
-}
-
 /// What stays behind at the old name.
 fn rename_warnings(before: &routes::State, from: &RuleKey) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -231,18 +237,7 @@ fn rename_warnings(before: &routes::State, from: &RuleKey) -> Vec<String> {
     warnings
 }
 
-/// The requests of a host's main route can only fall to `*`, to a wildcard, or to the host's route for all ports.
-fn may_have_wider_route(state: &routes::State, from: &RuleKey) -> bool {
-    let own = &from.origin.host;
-    let covers = |host: &HostPattern| {
-        host.is_any() || host == own || matches!(own, HostPattern::Exact(name) if host.matches(name))
-    };
-    let mut others =
-        state.rules().filter(|rule| rule.origin != from.origin && rule.origin.scheme == from.origin.scheme);
-    !from.is_root() || from.transport.is_some() || others.any(|rule| covers(&rule.origin.host))
-}
-
-async fn write(api: &RoutesApi, rights: &Rights, copies: &[RuleCopy], is_rename: bool) -> Result<(), ApiError> {
+async fn write(api: &RoutesApi, author: Author<'_>, copies: &[RuleCopy], is_rename: bool) -> Result<(), ApiError> {
     let mut txn = Txn::default();
     for RuleCopy { from, to, original, prepared } in copies {
         let old_key = keys::rule(from);
@@ -254,9 +249,8 @@ async fn write(api: &RoutesApi, rights: &Rights, copies: &[RuleCopy], is_rename:
         txn.success.push(Op::Put { key, value, lease: original.lease.filter(|_| is_rename) });
         txn.success.extend(is_rename.then_some(Op::Delete { key: old_key }));
     }
-    route_write::attribute(rights, "api", &mut txn.success);
 
-    let outcome = api.write(txn).await?;
+    let outcome = commit::commit(api, author, txn).await?.outcome;
     if !outcome.succeeded {
         return Err(conflict("somebody else has changed one of the routes".to_owned()).hint("try again"));
     }

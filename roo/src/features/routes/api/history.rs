@@ -9,8 +9,9 @@ use roo_route::RuleKey;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::commit::{self, Author};
 use super::routes::rule_in;
-use super::{RoutesApi, Shared, confirmation, route_write};
+use super::{RoutesApi, Shared, route_write};
 use crate::api::condition::Condition;
 use crate::api::entry::revision_header;
 use crate::api::query::flag;
@@ -105,29 +106,22 @@ pub(crate) async fn rollback(
     let version = choose(&rule, &history, query.version, document.as_ref())?;
     refuse_labels(&rule, version.route.as_ref())?;
 
-    let mut success = vec![match &version.route {
+    let ops = vec![match &version.route {
         None => Op::Delete { key: key.clone() },
         Some(route) => {
             let value = route_write::prepare(&api, &rights, &key, route.to_string().into()).await?;
             Op::Put { key: key.clone(), value, lease: current.as_ref().and_then(|entry| entry.lease) }
         }
     }];
-    route_write::attribute(&rights, "rollback", &mut success);
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
     let condition = Condition::default().and_previous(query.prev_revision.or(Some(seen.0)));
-    if !query.confirm
-        && let Some(refusal) = confirmation::refusal(&api, &rights, &success).await?
-    {
-        return Err(api.refuse_if(&key, &condition, refusal).await);
-    }
+    let author = Author { rights: &rights, via: "rollback", is_confirmed: query.confirm };
+    let committed = commit::commit_if(&api, author, &key, &condition, ops).await?;
 
-    let before = route_write::table_before(&api, &success);
-    let outcome = api.write_if(&key, &condition, success).await?;
-
-    let warnings = route_write::warnings(&api, &rights, before.as_deref(), &[&key], outcome.revision).await;
-    let written = Written::new(outcome.revision, warnings);
+    let revision = committed.outcome.revision;
+    let written = Written::new(revision, route_write::warnings(&api, &rights, &committed, &[&key]).await);
     let restored = version.redacted(&rule.to_string());
-    Ok((revision_header(outcome.revision), Json(RolledBack { written, restored })))
+    Ok((revision_header(revision), Json(RolledBack { written, restored })))
 }
 
 /// One version of a route, with its secrets.

@@ -1,8 +1,9 @@
 //! The API handlers.
 
 pub(crate) mod apply;
-pub(crate) mod confirmation;
+pub(crate) mod commit;
 mod copy;
+mod dry_run;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod password;

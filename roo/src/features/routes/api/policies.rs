@@ -5,21 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use roo_kv::{Key, OpResult, Revision, TxnOutcome};
+use roo_kv::{Key, OpResult};
 use roo_proxy::RouteTable;
 use roo_route::policy::{NamedPolicy, PolicyName};
 use roo_route::{Route, RuleKey};
 use serde::Deserialize;
 
-use super::{RoutesApi, Shared, confirmation, route_write};
+use super::commit::{self, Author, Committed};
+use super::dry_run::DryRun;
+use super::{RoutesApi, Shared, route_write};
 use crate::api::condition::Condition;
 use crate::api::entry::{revision_header, written_headers};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights, query};
 use crate::features::routes::apply::diff;
-use crate::features::routes::host_policies::{self, Effect};
+use crate::features::routes::change::Change;
+use crate::features::routes::change::checks::{self, Permissions};
+use crate::features::routes::change::effect::Subject;
 use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
 use crate::features::routes::validate::{check_derived_rules, check_exceptions};
-use crate::features::routes::{self, StoredPolicy, literals, prepare, protections, secrets, value};
+use crate::features::routes::{self, StoredPolicy, literals, prepare, secrets, value};
 use crate::input::text;
 use crate::model::{ErrorDetails, OK, Written};
 use crate::store::keys;
@@ -36,6 +40,13 @@ pub(crate) struct WriteQuery {
     force: bool,
     #[serde(default, deserialize_with = "query::flag")]
     confirm: bool,
+}
+
+/// `?remove=1`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ValidateQuery {
+    #[serde(default, deserialize_with = "query::flag")]
+    remove: bool,
 }
 
 /// `GET /roo/v1/policies`.
@@ -74,17 +85,12 @@ pub(crate) async fn put(
     let Query(query) = query?;
     let policy = checked(&api, &rights, &name, &body).await?;
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
-    if !query.confirm
-        && let Some(refusal) = confirmation::policy_refusal(&api, &name, Some(&policy), &rights).await?
-    {
-        return Err(api.refuse_if(&key, &condition, refusal).await);
-    }
 
     let ops = value::policy_ops(&api.vault, &name, Some(&policy))?;
-    let before = api.routes.state();
-    let revision = api.write_if(&key, &condition, ops).await?.revision;
-    let state = api.routes.state_after(&key, revision).await;
-    Ok((written_headers(revision, revision), Json(written(&before, &state, &rights, &name, revision).await)))
+    let author = Author { rights: &rights, via: "api", is_confirmed: query.confirm };
+    let committed = commit::commit_if(&api, author, &key, &condition, ops).await?;
+    let revision = committed.outcome.revision;
+    Ok((written_headers(revision, revision), Json(written(&api, &rights, &name, &committed).await)))
 }
 
 /// `POST /roo/v1/validate-policy/{name}`: the errors and warnings that a write of the body would get. Stores nothing.
@@ -92,28 +98,24 @@ pub(crate) async fn validate(
     State(api): Shared,
     rights: Rights,
     path: InPath,
+    query: InQuery<ValidateQuery>,
     body: Body,
 ) -> Result<Json<PolicyValidation>, ApiError> {
     let body = api.transit.receive(body, "a policy as JSON", roo_kv::VALUE_BYTES_MAX).await?;
     let name = name_in(path)?;
     let key = keys::policy(&name);
     rights.check_write(key.as_str())?;
-    let policy = checked(&api, &rights, &name, &body).await?;
-    let mut state = api.routes.state();
-    let stored = state.policy(&name).filter(|_| rights.may_read(key.as_str()));
-    let (before, after) = (stored.map(value::policy_document).unwrap_or_default(), value::policy_document(&policy));
-    let mut weakens: Vec<_> = protections::weakened(&before, &after).iter().map(ToString::to_string).collect();
-    let (changes, mut warnings) = (diff::fields(&before, &after), value_warnings(&state, &name, &policy));
-    let served = state.table.clone();
-    state.table.set_policy(&name, policy.clone());
-    state.policies.insert_mut(name.clone(), StoredPolicy { revision: Revision(0), parsed: Ok(policy) });
-    let mut closes = Vec::new();
-    for (rule, effect) in effects(&served, &state, &rights) {
-        let sentence = format!("affects the route {rule}, which {effect}");
-        closes.extend(matches!(effect, Effect::Closed(_)).then(|| sentence.clone()));
-        weakens.push(sentence);
-    }
-    warnings.extend(route_warnings(&served, &state, &rights, &name, &state.users(&name)).await);
+    let policy = if query?.remove { None } else { Some(checked(&api, &rights, &name, &body).await?) };
+
+    let plan = commit::plan(&api, &rights, api.routes.state(), Change::of_policy(&name, policy.clone())).await?;
+    let DryRun { weakens, closes, notes: mut warnings, .. } =
+        DryRun::of(&plan, &Subject::Policy(name.clone()), &rights);
+    warnings.extend(policy.iter().flat_map(|policy| value_warnings(&plan.after, &name, policy)));
+    warnings.extend(route_warnings(&plan.before.table, &plan.after, &rights, &name, &plan.after.users(&name)).await);
+
+    let stored = plan.before.policy(&name).filter(|_| rights.may_read(key.as_str()));
+    let [old, new] = [stored, policy.as_ref()].map(|policy| policy.map(value::policy_document).unwrap_or_default());
+    let changes = diff::fields(&old, &new);
     Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, closes, changes, warnings }))
 }
 
@@ -136,20 +138,14 @@ pub(crate) async fn remove(
         return Err(in_use(&name, users.len(), readable_rules(&rights, &users)));
     }
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
-    if !query.confirm
-        && !query.force
-        && let Some(refusal) = confirmation::policy_refusal(&api, &name, None, &rights).await?
-    {
-        return Err(api.refuse_if(&key, &condition, refusal).await);
-    }
 
     let ops = value::policy_ops(&api.vault, &name, None)?;
-    let TxnOutcome { revision, results, .. } = api.write_if(&key, &condition, ops).await?;
-    if !results.contains(&OpResult::Delete { existed: true }) {
+    let author = Author { rights: &rights, via: "api", is_confirmed: query.confirm || query.force };
+    let committed = commit::commit_if(&api, author, &key, &condition, ops).await?;
+    if !committed.outcome.results.contains(&OpResult::Delete { existed: true }) {
         return Err(absent(&name));
     }
-    let state = api.routes.state_after(&key, revision).await;
-    Ok((revision_header(revision), Json(written(&before, &state, &rights, &name, revision).await)))
+    Ok((revision_header(committed.outcome.revision), Json(written(&api, &rights, &name, &committed).await)))
 }
 
 /// The policy that a write of `body` would store.
@@ -159,11 +155,10 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
     let stored =
         || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
-    let writer = route_write::writer(rights);
     let state = api.routes.state();
     let refused = |refusal| route_write::refused(rights, "bad-policy", refusal);
-    let policy = prepare::prepare_policy(writer, text.as_bytes(), Some(&stored)).map_err(refused)?;
-    writer.check_policy_directory(&state.table, &policy).map_err(refused)?;
+    let policy = prepare::prepare_policy(rights.writer(), text.as_bytes(), Some(&stored)).map_err(refused)?;
+    checks::policy(rights, &state, state.policy(name), &policy).map_err(refused)?;
     if let Some(field) = policy.newest_field() {
         api.check_field(format!("policy {name}"), field)?;
     }
@@ -215,30 +210,20 @@ impl NewUsers {
     }
 }
 
-/// The response to a write, with a warning for each route that is closed now, or that the policy's `hosts` have opened.
-async fn written(
-    before: &routes::State,
-    state: &routes::State,
-    rights: &Rights,
-    name: &PolicyName,
-    revision: Revision,
-) -> PolicyChanged {
+/// The response to a write, with a warning for what it has taken away, and for each route that is closed now.
+async fn written(api: &RoutesApi, rights: &Rights, name: &PolicyName, committed: &Committed) -> PolicyChanged {
+    let revision = committed.outcome.revision;
+    let state = api.routes.state_after(&keys::policy(name), revision).await;
     let users = state.users(name);
-    let policy = state
-        .policies
-        .get(name)
-        .filter(|stored| stored.revision == revision)
-        .and_then(|stored| stored.parsed.as_ref().ok());
-    let mut warnings = policy.map(|policy| value_warnings(state, name, policy)).unwrap_or_default();
-    warnings.extend(route_warnings(&before.table, state, rights, name, &users).await);
 
+    // The planner reads no files. An excepted path keeps the policy if it leads to a script that other paths run too.
     let unopened = state.exception_findings(None).await.unopened;
-    let opened = effects(&before.table, state, rights).into_iter().filter(|(rule, effect)| match effect {
-        Effect::Closed(_) => false,
-        Effect::LostFor(_, item) => !unopened.iter().any(|(own, kept)| own == rule && kept.to_string() == *item),
-        Effect::Opened | Effect::Lost(_) => true,
-    });
-    warnings.extend(opened.map(|(rule, effect)| format!("route {rule} {}", effect.describe_applied())));
+    let mut warnings =
+        committed.report(rights, |loss| !unopened.iter().any(|(rule, item)| loss.is_for_exception(rule, item)));
+    if let Some(plan) = &committed.plan {
+        warnings.extend(plan.after.policy(name).into_iter().flat_map(|policy| value_warnings(&state, name, policy)));
+        warnings.extend(route_warnings(&plan.before.table, &state, rights, name, &users).await);
+    }
     PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
 }
 
@@ -267,12 +252,6 @@ async fn route_warnings(
     let closed = rules.iter().filter_map(|rule| state.closed_warning(rule)).take(NAMED_MAX);
     let caused = findings.into_iter().filter(|it| it.is_shown(|key| rights.may_read(key.as_str())));
     closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).chain(opened).collect()
-}
-
-fn effects(before: &RouteTable, after: &routes::State, rights: &Rights) -> Vec<(RuleKey, Effect)> {
-    let has_hosts = |table: &RouteTable| table.policies_with_hosts().next().is_some();
-    let rules = (has_hosts(before) || has_hosts(&after.table)).then(|| after.rules()).into_iter().flatten();
-    host_policies::effects(before, &after.table, rules.filter(|rule| rights.may_read(keys::rule(rule).as_str())))
 }
 
 fn row(state: &routes::State, name: &PolicyName, stored: &StoredPolicy, users: usize) -> Policy {
@@ -318,6 +297,7 @@ fn bad_policy(error: impl ToString) -> ApiError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use roo_kv::Revision;
     use serde_json::json;
 
     use super::*;

@@ -4,13 +4,15 @@ use std::collections::HashMap;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use roo_kv::{Key, Op, ReadLevel, Revision};
-use roo_proxy::{Control, RouteTable};
+use roo_kv::{Key, Op, ReadLevel};
+use roo_proxy::Control;
 use roo_route::{Route, RuleKey, ShellWord, fields};
 
 use super::RoutesApi;
+use super::commit::Committed;
 use super::policies::NewUsers;
 use crate::api::{ApiError, Rights};
+use crate::features::routes::change::checks::{self, Permissions};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::prepare::Refusal;
 use crate::features::routes::{self, Invalid, Prepared, Writer, secrets, value, web_root};
@@ -53,14 +55,10 @@ pub(super) async fn validate(
     let stored = replaced(api, &key, &value).await?;
     let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
     let mut regex_bytes = 0;
-    let writer = writer(rights);
-    let route = routes::prepare::parse(writer, &value, Some(&stored), &mut regex_bytes)?;
-    let allowed = writer.check_login(&state.table, rule).and(writer.check_directory(&state.table, route.directory()));
-    let prepared = allowed.and_then(|()| routes::prepare(writer, rule, route));
-    let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
-    if !rights.may_add_domains(key.as_str()) {
-        prepared.check_keeps_domains(&stored()).map_err(|refusal| refused(rights, "bad-route", refusal))?;
-    }
+    let route = routes::prepare::parse(rights.writer(), &value, Some(&stored), &mut regex_bytes)?;
+    let refused = |refusal| refused(rights, "bad-route", refusal);
+    let prepared = routes::prepare(rights.writer(), rule, route).map_err(refused)?;
+    checks::route(rights, &state, rule, &prepared.route).map_err(refused)?;
     if let Some(field) = prepared.route.newest_field() {
         api.check_field(format!("route {rule}"), field)?;
     }
@@ -82,29 +80,42 @@ pub(super) async fn replaced(api: &RoutesApi, key: &Key, text: &[u8]) -> Result<
     Ok(api.store.get(key, level).await?.map(|entry| entry.value).unwrap_or_default())
 }
 
-pub(super) fn writer(rights: &Rights) -> Writer {
-    if rights.admin { Writer::Admin } else { Writer::Scoped }
+impl Permissions for Rights {
+    fn writer(&self) -> Writer {
+        if self.admin { Writer::Admin } else { Writer::Scoped }
+    }
+
+    fn may_read(&self, key: &Key) -> bool {
+        Rights::may_read(self, key.as_str())
+    }
+
+    fn may_write(&self, key: &Key) -> bool {
+        Rights::may_write(self, key.as_str())
+    }
+
+    fn may_add_domains(&self, key: &Key) -> bool {
+        Rights::may_add_domains(self, key.as_str())
+    }
 }
 
 pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> ApiError {
-    match refusal {
-        Refusal::Invalid(invalid) => invalid_document(code, invalid),
-        Refusal::AdminOnly(field) => rights.admin_only(field.path()),
-        Refusal::AvoidsLogin(..) => ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string())
-            .hint("write an HTTPS route, or ask for the host to be added to the policy's `except`"),
-        Refusal::AsksForDomains => ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string())
-            .hint("have an administrator set it; the token can then write the route with the same `domains`"),
-        Refusal::PublishesDownloads(_) => {
-            ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string()).hint("serve another directory")
+    let message = refusal.to_string();
+    let hint = match refusal {
+        Refusal::Invalid(invalid) => return invalid_document(code, invalid),
+        Refusal::AdminOnly(field) => return rights.admin_only(field.path()),
+        Refusal::AvoidsLogin(..) => "write an HTTPS route, or ask for the host to be added to the policy's `except`",
+        Refusal::AsksForDomains => {
+            "have an administrator set it; the token can then write the route with the same `domains`"
         }
-    }
-}
-
-/// Appends the operation that tells the history who is writing, if `ops` change a route. Its result comes last.
-pub(crate) fn attribute(rights: &Rights, via: &str, ops: &mut Vec<Op>) {
-    if ops.iter().any(changes_route) {
-        ops.push(author(rights, via).to_op());
-    }
+        Refusal::PublishesDownloads(_) => "serve another directory",
+        Refusal::PublishesProtected(_) => {
+            "have an administrator write the route; the token can then change its other settings"
+        }
+        Refusal::TakesCredentials(name) => &format!("use a token that has `--read {}`", keys::policy(&name)),
+        Refusal::ChangesPort(_) => "choose another port",
+        Refusal::PassesProtectionOn(_) => "use a token that has `--host` for the wildcard",
+    };
+    ApiError::new(StatusCode::FORBIDDEN, "not-allowed", message).hint(hint)
 }
 
 pub(crate) fn changes_route(op: &Op) -> bool {
@@ -124,22 +135,13 @@ pub(crate) fn author(rights: &Rights, via: &str) -> Author {
     }
 }
 
-/// The table for [`warnings`] to compare with, before `ops` are written. `None` if they change no route.
-pub(crate) fn table_before(api: &RoutesApi, ops: &[Op]) -> Option<Box<RouteTable>> {
-    ops.iter().any(changes_route).then(|| Box::new(api.routes.state().table))
-}
+/// What a write has taken away, and the warnings about the routes among `written`.
+pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, committed: &Committed, written: &[&Key]) -> Vec<String> {
+    let Some(plan) = &committed.plan else { return Vec::new() };
+    let revision = committed.outcome.revision;
 
-/// The warnings about the routes among `written`, which were written at `revision`.
-pub(crate) async fn warnings(
-    api: &RoutesApi,
-    rights: &Rights,
-    before: Option<&RouteTable>,
-    written: &[&Key],
-    revision: Revision,
-) -> Vec<String> {
-    let Some(before) = before else { return Vec::new() };
-
-    let (mut warnings, mut findings) = (Vec::new(), HashMap::new());
+    let mut warnings = committed.report(rights, |_| true);
+    let mut findings = HashMap::new();
     for key in written {
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
@@ -163,7 +165,7 @@ pub(crate) async fn warnings(
 
     let rules: Vec<RuleKey> = written.iter().filter_map(|key| keys::rule_of(key.as_str())).collect();
     let is_shown = |key: &Key| written.contains(&key) || rights.may_read(key.as_str());
-    warnings.extend(api.routes.state().opening_warnings(before, &rules, is_shown).await);
+    warnings.extend(api.routes.state().opening_warnings(&plan.before.table, &rules, is_shown).await);
     warnings
 }
 

@@ -7,6 +7,7 @@ use roo_kv::{Scan, Secret};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::features::routes::Writer;
 use crate::features::routes::file::{RouteFile, Source};
 use crate::store::testing;
 
@@ -17,8 +18,8 @@ impl Caller for Writer {
         Author::default()
     }
 
-    fn writer(&self) -> Writer {
-        *self
+    fn permissions(&self) -> &dyn Permissions {
+        self
     }
 }
 
@@ -32,7 +33,8 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let store = testing::start(dir.path(), Secret::from_text("a secret that tests share").unwrap()).await;
         let vault = Arc::new(Vault::new(store.clone(), None, false));
-        Self { applier: Applier { store, vault, routes: RouteCache::detached(), store_bytes: 1 << 30 }, _dir: dir }
+        let routes = RouteCache::without_proxy(&store, vault.clone());
+        Self { applier: Applier { store, vault, routes, store_bytes: 1 << 30 }, _dir: dir }
     }
 
     async fn apply(&self, file: &Value, yes: bool) -> Result<Applied, Error> {
@@ -151,8 +153,8 @@ impl Caller for Overlapping {
         Author::default()
     }
 
-    fn writer(&self) -> Writer {
-        Writer::Admin
+    fn permissions(&self) -> &dyn Permissions {
+        &Writer::Admin
     }
 
     fn before_write(&self, _: Vec<Op>) {
@@ -166,7 +168,8 @@ impl Caller for Overlapping {
 async fn of_concurrent_applies_one_wins_whole() {
     let node = Node::start().await;
     // Applies take turns on one node, so the second applier stands for another node.
-    let other = Applier { routes: RouteCache::detached(), ..node.applier.clone() };
+    let routes = RouteCache::without_proxy(&node.applier.store, node.applier.vault.clone());
+    let other = Applier { routes, ..node.applier.clone() };
     let caller = Arc::new(Overlapping { planned: std::sync::Barrier::new(2), writes: AtomicUsize::new(0) });
 
     // The files share no key, so only the comparison of the last apply can make one of them plan again.

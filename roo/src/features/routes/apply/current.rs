@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roo_kv::{Entry, Key, ReadLevel, Store};
+use roo_kv::{Entry, Key, ReadLevel, Revision, Store};
 use roo_route::Route;
 use roo_route::policy::{NamedPolicy, PolicyName};
 use serde_json::Value;
@@ -55,6 +55,11 @@ impl Current {
             scan_all(store, keys::POLICY_PREFIX, ReadLevel::Stale).await?.into_iter().filter_map(named).collect();
         let policy_sets = scan_all(store, keys::POLICY_SET_PREFIX, ReadLevel::Stale).await?.into_iter().collect();
         Ok(Self { vault, routes, policies, policy_sets, stopped: Stopped::read(store).await })
+    }
+
+    /// The revision of the newest route or policy.
+    pub(super) fn last_write(&self) -> Option<Revision> {
+        self.routes.values().chain(self.policies.values()).map(|entry| entry.mod_revision).max()
     }
 
     pub(super) fn route(&self, key: &Key) -> Option<Route> {

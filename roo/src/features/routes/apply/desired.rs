@@ -36,7 +36,7 @@ pub(crate) fn keys_of(request: &ApplyRequest) -> impl Iterator<Item = Key> {
     routes.chain(request.policies.keys().filter_map(|name| Some(keys::policy(&name.parse().ok()?))))
 }
 
-fn rule(name: &str) -> Result<RuleKey, Invalid> {
+pub(super) fn rule(name: &str) -> Result<RuleKey, Invalid> {
     let name = name.trim();
     RuleKey::parse_typed(name.strip_prefix(keys::ROUTE_PREFIX).unwrap_or(name), Scheme::Https).map_err(invalid)
 }

@@ -24,12 +24,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::current::Current;
 use super::desired::DesiredState;
-use super::loss::EntryLoss;
 use super::plan::put;
 use super::{Applier, Caller, Error};
 use crate::context::Context;
 use crate::context::problems::{Problems, TaskProblem};
 use crate::features::routes::apply::model::{Applied, ApplyRequest};
+use crate::features::routes::change::checks::Permissions;
 use crate::features::routes::file::{self, RouteFile};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::{RouteCache, Writer};
@@ -204,7 +204,7 @@ impl Follower {
     fn log(&self, Applied { changes, unchanged, lost, warnings, revision, .. }: &Applied) {
         let path = self.path.display();
         tracing::info!(%path, changes = changes.len(), unchanged, revision, "--apply: applied the file");
-        for warning in lost.iter().map(EntryLoss::describe_applied).chain(warnings.iter().cloned()) {
+        for warning in lost.iter().chain(warnings) {
             tracing::warn!(%path, "--apply: {warning}");
         }
     }
@@ -256,8 +256,8 @@ impl Caller for Node {
         }
     }
 
-    fn writer(&self) -> Writer {
-        Writer::Admin
+    fn permissions(&self) -> &dyn Permissions {
+        &Writer::Admin
     }
 
     /// A new node has the routes from labels first, and serves nothing until its file is applied.

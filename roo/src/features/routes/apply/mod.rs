@@ -9,9 +9,7 @@ pub(crate) mod desired;
 pub(crate) mod diff;
 mod export;
 pub(crate) mod follow;
-pub(super) mod loss;
 pub(crate) mod model;
-pub(super) mod numbered;
 mod plan;
 mod write;
 
@@ -23,9 +21,11 @@ use roo_route::policy::PolicyName;
 
 use self::current::Current;
 use self::plan::Plan;
+use super::RouteCache;
+use super::change::checks::Permissions;
+use super::change::effect::{self, Tense};
 use super::history::Author;
 use super::prepare::Refusal;
-use super::{RouteCache, Writer};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::input::quote;
 use crate::model::OK;
@@ -55,19 +55,7 @@ pub(crate) struct Applier {
 pub(crate) trait Caller: Send + Sync + 'static {
     fn author(&self) -> Author;
 
-    fn writer(&self) -> Writer;
-
-    fn may_read(&self, _: &Key) -> bool {
-        true
-    }
-
-    fn may_write(&self, _: &Key) -> bool {
-        true
-    }
-
-    fn may_add_domains(&self, _: &Key) -> bool {
-        true
-    }
+    fn permissions(&self) -> &dyn Permissions;
 
     /// Whether its routes replace those from labels. Labels never replace a route of a set.
     fn outranks_labels(&self) -> bool {
@@ -125,7 +113,7 @@ impl Applier {
     /// Plans and writes the changes. Once begun, it runs to its end even if the future is dropped.
     pub(crate) async fn apply(&self, request: ApplyRequest, caller: Arc<dyn Caller>) -> Result<Applied, Error> {
         let (applier, request) = (self.clone(), Arc::new(request));
-        let turn = self.routes.0.applying.clone().lock_owned().await;
+        let turn = self.routes.turn().await;
         let task = task::spawn(async move {
             let _turn = turn;
             let (mut waited, mut plans) = (Duration::ZERO, 0);
@@ -152,7 +140,7 @@ impl Applier {
         plans: &mut usize,
     ) -> Result<Option<Applied>, Error> {
         let name = set_name(request.name.as_deref())?;
-        // Before the entries, so that it differs if another apply writes while they are read.
+        // Before the entries, so that it differs if another write changes a guard while they are read.
         let last = self.store.get(&keys::last_apply(), ReadLevel::Linearizable).await?;
         if let Some((key, revision)) = caller.precondition()
             && self.store.get(&key, ReadLevel::Stale).await?.map(|entry| entry.mod_revision) != Some(revision)
@@ -162,20 +150,25 @@ impl Applier {
 
         *plans += 1;
         let current = Current::read(&self.store, self.vault.clone()).await?;
-        let planning = (name.clone(), request.clone(), caller.clone(), self.routes.state());
+        let seen = last.map(|entry| entry.mod_revision);
+        let due = current.last_write().max(seen).unwrap_or_default();
+        let state = self.routes.state_when(|state| state.revision() >= due).await.ok_or(Error::Contended)?;
+        let planning = (name.clone(), request.clone(), caller.clone(), state);
         let planned = spawn_blocking(move || {
             let (name, request, caller, state) = planning;
             plan::plan(&name, &request, &current, state, &*caller)
         });
         let mut plan = planned.await.map_err(|_| Error::Stopping)??;
-        plan.warn_of_exceptions(&**caller).await;
+        plan.warn_of_exceptions(caller.permissions()).await;
         // An import admits the same requests as the proxy that it comes from.
         if !request.is_imported {
-            plan.warn_of_openings(&**caller).await;
+            plan.warn_of_openings(caller.permissions()).await;
         }
 
-        let Plan { steps, unchanged, losses: lost, warnings, new_fields, .. } = plan;
-        let losses: Vec<String> = lost.iter().map(ToString::to_string).collect();
+        let Plan { steps, unchanged, warnings, new_fields, effects } = plan;
+        let may_read = |key: &Key| caller.permissions().may_read(key);
+        let losses = effect::to_confirm(&effects.losses, may_read);
+        let lost = effect::sentences(&effects.losses, Tense::Written, may_read);
         for (entry, field) in new_fields {
             write_check::field(&self.store, entry, field).map_err(Error::Level)?;
         }
@@ -188,7 +181,6 @@ impl Applier {
                     return Err(Error::Unconfirmed(losses));
                 }
             }
-            let seen = last.map(|entry| entry.mod_revision);
             let Some(last) = self.write(&steps, seen, &**caller).await? else { return Ok(None) };
             revision = Some(last.0);
         }

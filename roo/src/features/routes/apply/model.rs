@@ -6,7 +6,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::loss::EntryLoss;
 use crate::model::Success;
 pub(crate) use crate::model::{EntryKind, EntryProblem};
 
@@ -46,9 +45,9 @@ pub(crate) struct Applied {
     pub(crate) unchanged: usize,
     /// The protections that the changes drop.
     pub(crate) losses: Vec<String>,
-    /// `losses` as values, on the node that made the plan.
+    /// `losses` as sentences about a write that has happened, on the node that made the plan.
     #[serde(skip)]
-    pub(super) lost: Vec<EntryLoss>,
+    pub(super) lost: Vec<String>,
     pub(crate) warnings: Vec<String>,
 }
 

@@ -25,6 +25,17 @@ pub(crate) enum Previous {
     Unknown,
 }
 
+impl Previous {
+    /// As `prev_revision` takes it; `None` if it is not known.
+    pub(crate) fn revision(&self) -> Option<u64> {
+        match self {
+            Self::Absent => Some(0),
+            Self::Present { revision, .. } => *revision,
+            Self::Unknown => None,
+        }
+    }
+}
+
 /// The options of a write.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct WriteOptions<'a> {

@@ -1,7 +1,6 @@
 //! The commands.
 
 pub(crate) mod apply;
-mod dry_run;
 pub(crate) mod entry;
 pub(crate) mod policy;
 pub(crate) mod route;

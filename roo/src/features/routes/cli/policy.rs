@@ -8,7 +8,6 @@ use http::{Method, StatusCode};
 use roo_route::{ShellWord, fields};
 use serde_json::Value;
 
-use super::dry_run;
 use super::route::edit::{SetArgs, Target, UnsetArgs};
 use super::route::{Document, Fields, PolicyFlags, print_warnings};
 use crate::cli::client::{self, ClientArgs, escape};
@@ -84,12 +83,6 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
 
 async fn remove(client: &ClientArgs, name: &str, force: bool, consent: Consent) -> Result<(), Failure> {
     let mut confirmation = consent.confirmation(false);
-    let may_cover = |it: &Policy| it.used_by > 0 && it.policy.as_ref().is_none_or(|it| !it["hosts"].is_null());
-    if confirmation.can_ask() && stored(client, name).await?.as_ref().is_some_and(may_cover) {
-        // For the routes that it covers, a policy without settings is the same as none.
-        confirmation.ask(&dry_run::policy_risks(client, name, "{}").await?)?;
-    }
-
     let path = format!("{}?force={force}", path(name));
     let response = confirmation.send(client, Method::DELETE, &path, Bytes::new()).await?;
     client.done(&response, format_args!("removed policy {name}"))?;
@@ -134,27 +127,15 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
 
     let old = Document::new(stored.as_ref().and_then(|stored| stored.policy.clone()).unwrap_or_default());
     let new = Document::of_policy(&value);
-    let lost = new.as_ref().map(|new| old.protections_lost_in(new)).unwrap_or_default();
 
-    let mut path = path(name);
     let stdin_is_used = args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-");
-    let mut confirmation = args.consent.confirmation(stdin_is_used);
-    if confirmation.can_ask() {
-        let risks = match old.has_hosts() || new.as_ref().is_some_and(Document::has_hosts) {
-            true => dry_run::policy_risks(client, name, &value).await?,
-            false => lost.iter().map(|lost| format!("policy {name} {lost}")).collect(),
-        };
-        if confirmation.ask(&risks)? {
-            path = format!("{path}?prev_revision={}", stored.as_ref().map_or(0, |stored| stored.revision));
-        }
-    }
-
-    let response = confirmation.send(client, Method::PUT, &path, value.into()).await?;
+    let revision = stored.as_ref().map(|stored| stored.revision);
+    let mut confirmation = args.consent.confirmation(stdin_is_used).for_revision(revision);
+    let response = confirmation.send(client, Method::PUT, &path(name), value.into()).await?;
     let PolicyChanged { used_by: routes, .. } = client::parse(&response)?;
     let action = if stored.is_some() { "replaced" } else { "added" };
     client.done(&response, format_args!("{action} policy {name} (used by {})", output::counted(routes, "route")))?;
     new.iter().flat_map(|new| old.differences_in(new)).for_each(|line| client.report(line));
-    lost.iter().for_each(|lost| output::warn(format_args!("policy {name} {}", lost.describe_applied())));
     print_warnings(&response);
     Ok(())
 }

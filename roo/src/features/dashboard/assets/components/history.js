@@ -1,6 +1,6 @@
 // Changes of routes: who, when and what, with rollback.
 
-import { dryRun, openReviewedForm } from "../forms/review.js";
+import { dryRun, needsConsent, openReviewedForm } from "../forms/review.js";
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { author, capitalized, flatten, labelSource } from "../lib/format.js";
@@ -79,7 +79,7 @@ async function confirmRestore({ rule, version, route }, current) {
     fields: () => [h("p", `This changes ${rule} on all nodes at once.`), diff(current?.route, route)],
     submit: async () => {
       const path = url`/roo/v1/rollback/${rule}?version=${version}&prev_revision=${current?.revision ?? 0}`;
-      await call("POST", effects.weakens.length ? `${path}&confirm=true` : path);
+      await call("POST", needsConsent(effects) ? `${path}&confirm=true` : path);
       showToast("ok", `Restored version ${version} of ${rule}`);
     },
   });

@@ -8,7 +8,7 @@ import { href } from "../lib/router.js";
 import { notice, prose } from "./basics.js";
 import { openForm, showToast } from "./overlays.js";
 
-/** @typedef {{rules: string[], warnings: string[]}} Copied */
+/** @typedef {{rules: string[], losses: string[], warnings: string[]}} Copied */
 
 const LABELS = {
   id: "new-name",
@@ -31,8 +31,8 @@ export function openRouteCopy(rule, action) {
   /** @param {boolean} isDryRun @returns {Promise<Copied>} */
   async function send(isDryRun) {
     const path = url`/roo/v1/copy/${rule}?to=${name.trim()}&rename=${isRename}&dry_run=${isDryRun}`;
-    // The user has reviewed the dry run's warnings.
-    const isConfirmed = !isDryRun && isRename && Boolean(preview?.warnings.length);
+    // The user has reviewed the dry run's losses.
+    const isConfirmed = !isDryRun && Boolean(preview?.losses.length);
     return (await call("POST", isConfirmed ? `${path}&confirm=true` : path)).data;
   }
 
@@ -58,8 +58,11 @@ export function openRouteCopy(rule, action) {
 }
 
 /** @param {Copied} copied */
-function review({ rules, warnings }) {
+function review({ rules, losses, warnings }) {
   const lines = rules.map((rule) => h("ins", rule));
-  const notices = warnings.map((warning) => notice("warning", prose(capitalized(warning))));
+  const notices = [
+    ...losses.map((loss) => notice("error", prose(capitalized(loss)))),
+    ...warnings.map((warning) => notice("warning", prose(capitalized(warning)))),
+  ];
   return h("div.review", { role: "status" }, h("h3", "New routes"), h("div.diff", lines), notices);
 }

@@ -1,4 +1,4 @@
-// The warnings of a dry run, and the consent that a change needs if it weakens a protection or closes a route.
+// The warnings of a dry run, and the consent that a change needs if it weakens a protection.
 
 import { notice, prose } from "../components/basics.js";
 import { openForm } from "../components/overlays.js";
@@ -9,13 +9,15 @@ import { checkbox } from "./inputs.js";
 
 /** @typedef {Pick<Api.DryRun, "weakens" | "closes" | "warnings">} Effects */
 
-/** @type {Effects} */
-export const NO_EFFECTS = { weakens: [], closes: [], warnings: [] };
+/** Whether the node refuses the write without `confirm=true`. @param {Effects} effects */
+export function needsConsent({ weakens, closes }) {
+  return weakens.length > closes.length;
+}
 
 /** @param {Effects} effects @param {string} noun @param {string} action @param {{isAgreed: boolean}} consent */
 export function effectNotices({ weakens, closes, warnings }, noun, action, consent) {
   const losses = weakens.filter((item) => !closes.includes(item));
-  const label = losses.length ? `${action} with less protection` : `${action} and close routes`;
+  const label = `${action} with less protection`;
   const agree = (/** @type {boolean} */ isAgreed) => Object.assign(consent, { isAgreed });
   const listed = (/** @type {string[]} */ items) => items.map((item) => h("li", prose(`This ${noun} ${item}.`)));
 
@@ -23,7 +25,7 @@ export function effectNotices({ weakens, closes, warnings }, noun, action, conse
     ...warnings.map((warning) => notice("warning", prose(capitalized(warning)))),
     closes.length > 0 && notice("error", [h("strong", "Closed routes answer 503."), h("ul", listed(closes))]),
     losses.length > 0 && notice("error", [h("strong", "This change weakens the protection."), h("ul", listed(losses))]),
-    weakens.length > 0 && checkbox(label, consent.isAgreed, agree, { required: true }),
+    losses.length > 0 && checkbox(label, consent.isAgreed, agree, { required: true }),
   ];
 }
 
@@ -33,16 +35,11 @@ export async function dryRun(path, body) {
     return (await call("POST", path, { body })).data;
   } catch (error) {
     return {
-      ...NO_EFFECTS,
       weakens: [`may lose a protection, since the check failed: ${ApiError.from(error).message}`],
+      closes: [],
+      warnings: [],
     };
   }
-}
-
-/** A removal loses what a `bare` document in its place would lose. @param {string} path @param {unknown} bare */
-export async function removalEffects(path, bare) {
-  const { weakens, closes } = await dryRun(path, bare);
-  return { ...NO_EFFECTS, weakens: weakens.filter((item) => !closes.includes(item)) };
 }
 
 /**

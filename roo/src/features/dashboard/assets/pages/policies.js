@@ -17,7 +17,7 @@ import { icon } from "../components/icons.js";
 import { showToast } from "../components/overlays.js";
 import { paged, table } from "../components/table.js";
 import { explainConflict, openEditor } from "../forms/editor.js";
-import { NO_EFFECTS, openReviewedForm, removalEffects } from "../forms/review.js";
+import { dryRun, needsConsent, openReviewedForm } from "../forms/review.js";
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { count, counted, flatten } from "../lib/format.js";
@@ -49,10 +49,10 @@ function openPolicyEditor(stored) {
 }
 
 /** @param {Api.Policy} policy */
-async function confirmRemove({ name, revision, used_by, routes = [] }) {
+async function confirmRemove({ name, revision, routes = [] }) {
   const named = routes.slice(0, 10).join(", ") + (routes.length > 10 ? ` and ${routes.length - 10} more` : "");
   const effect = routes.length ? `These routes lose its protection and settings: ${named}.` : "No route uses it.";
-  const effects = used_by ? await removalEffects(url`/roo/v1/validate-policy/${name}`, {}) : NO_EFFECTS;
+  const effects = await dryRun(url`/roo/v1/validate-policy/${name}?remove=true`, {});
 
   openReviewedForm("policy", effects, {
     title: `Remove the policy ${name}`,
@@ -60,7 +60,7 @@ async function confirmRemove({ name, revision, used_by, routes = [] }) {
     isDestructive: true,
     fields: () => h("p", `${effect} Its settings and secrets cannot be restored.`),
     submit: async () => {
-      await call("DELETE", url`/roo/v1/policies/${name}?prev_revision=${revision}&confirm=true`);
+      await call("DELETE", url`/roo/v1/policies/${name}?prev_revision=${revision}&confirm=${needsConsent(effects)}`);
       showToast("ok", `Removed the policy ${name}`);
       location.hash = href("policies");
     },

@@ -25,7 +25,7 @@ import { openRouteCopy } from "../components/route-copy.js";
 import { openRouteEditor } from "../components/route-editor.js";
 import { routeStatus, siteLink, useRouteRow } from "../components/route-table.js";
 import { table } from "../components/table.js";
-import { openReviewedForm, removalEffects } from "../forms/review.js";
+import { dryRun, needsConsent, openReviewedForm } from "../forms/review.js";
 import { call, ROUTE_PREFIX, url } from "../lib/api.js";
 import { h, withValue } from "../lib/dom.js";
 import { author, capitalized, flatten, labelSource, NONE, parseRule } from "../lib/format.js";
@@ -214,9 +214,8 @@ function confirmPause(rule) {
 }
 
 /** @param {Api.RouteDetails} route */
-async function confirmRemove({ rule, revision, route }) {
-  const bare = parseRule(rule).isHttp ? { respond: "removed" } : { to: route?.to };
-  const effects = await removalEffects(url`/roo/v1/validate/${rule}`, bare);
+async function confirmRemove({ rule, revision }) {
+  const effects = await dryRun(url`/roo/v1/validate/${rule}?remove=true`, {});
 
   const undo = () => report(call("POST", url`/roo/v1/rollback/${rule}?prev_revision=0`), `Restored ${rule}`);
   openReviewedForm("route", effects, {
@@ -229,7 +228,8 @@ async function confirmRemove({ rule, revision, route }) {
         "All nodes stop serving this route at once, and a wider route may take its requests. You can restore it from its history.",
       ),
     submit: async () => {
-      await call("DELETE", url`/roo/v1/kv/${ROUTE_PREFIX + rule}?prev_revision=${revision}&confirm=true`);
+      const path = url`/roo/v1/kv/${ROUTE_PREFIX + rule}?prev_revision=${revision}`;
+      await call("DELETE", `${path}&confirm=${needsConsent(effects)}`);
       showToast("ok", `Removed ${rule}`, ["Undo", undo]);
       location.hash = href("routes");
     },

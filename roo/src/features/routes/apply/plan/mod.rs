@@ -1,14 +1,12 @@
-//! The writes that make the store match a set, and what they would drop. It does no I/O.
+//! The writes that make the store match a set. [`change`](crate::features::routes::change) tells what they would drop. It does no I/O.
 //!
 //! | module | job |
 //! |---|---|
 //! | [`ownership`] | whether the set may add, change, adopt or prune an entry |
 //! | [`policies`] | the steps that write or remove named policies |
 //! | [`routes`] | the steps that write or remove routes |
-//! | [`losses`] | the protections that the steps would weaken |
 //! | [`warnings`] | all warnings of a plan |
 
-mod losses;
 mod ownership;
 mod policies;
 mod routes;
@@ -17,31 +15,28 @@ mod warnings;
 use std::collections::BTreeMap;
 
 use roo_kv::{Key, Op, Revision};
-use roo_proxy::RouteTable;
 use roo_route::policy::{NamedPolicy, PolicyName};
-use roo_route::{NewField, Route, RuleKey};
+use roo_route::{NewField, RuleKey};
 use serde_json::Value;
 
 use self::ownership::Action;
 use self::warnings::EntryWarnings;
 use super::current::Current;
-use super::desired::DesiredState;
-use super::loss::EntryLoss;
+use super::desired::{self, DesiredState};
 use super::{Caller, Error, diff};
 use crate::features::routes::State;
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
+use crate::features::routes::change::{self, Change, checks};
 use crate::features::routes::file::ERRORS_MAX;
+use crate::features::routes::prepare::Refusal;
 
 pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     pub(super) unchanged: usize,
-    pub(super) losses: Vec<EntryLoss>,
     pub(super) warnings: Vec<String>,
     /// The fields that need a feature level, each with its entry, such as `policy staff`.
     pub(super) new_fields: Vec<(String, NewField)>,
-    /// The routes and policies after the steps.
-    state: State,
-    table_before: RouteTable,
+    pub(super) effects: change::Plan,
 }
 
 /// The change of one entry.
@@ -73,17 +68,16 @@ struct Input<'a> {
 
 /// What this node serves now.
 struct Before {
-    table: RouteTable,
+    state: State,
     policies: Policies,
 }
 
 /// What this node would serve after the steps so far.
 struct After {
-    /// Its table lacks `changed_rules` until the end, because each change rebuilds all rules of an origin.
+    /// It has only the new policies, because each change of a route rebuilds all rules of an origin.
     state: State,
     policies: Policies,
-    /// The rules that are written, or removed for `None`.
-    changed_rules: Vec<(RuleKey, Option<Route>)>,
+    change: Change,
 }
 
 /// The results so far.
@@ -94,9 +88,6 @@ struct Draft {
     new_fields: Vec<(String, NewField)>,
     /// Any conflict fails the plan. Planning goes on, so that the caller learns of all conflicts at once.
     conflicts: Vec<EntryProblem>,
-    losses: Vec<EntryLoss>,
-    /// What each rule would lose, compared with the rule that gets its key.
-    losses_by_key: Vec<(RuleKey, EntryLoss)>,
     warnings: EntryWarnings,
 }
 
@@ -107,31 +98,24 @@ pub(super) fn plan(
     state: State,
     caller: &dyn Caller,
 ) -> Result<Plan, Error> {
-    let desired = DesiredState::parse_for(caller.writer(), request, Some(&|key| current.document(key)))?;
-    for (key, (_, _, prepared)) in &desired.routes {
-        if !caller.may_add_domains(key) {
-            prepared.check_keeps_domains(&current.document(key)).map_err(Error::Refused)?;
-        }
-    }
+    let writer = caller.permissions().writer();
+    let desired = DesiredState::parse_for(writer, request, Some(&|key| current.document(key)))?;
 
     let policies: Policies =
         current.policies.keys().filter_map(|name| Some((name.clone(), current.policy(name)?))).collect();
     let mut planner = Planner {
         input: Input { set, request, current, caller },
-        before: Before { table: state.table.clone(), policies: policies.clone() },
-        after: After { state, policies, changed_rules: Vec::new() },
+        before: Before { state: state.clone(), policies: policies.clone() },
+        after: After { state, policies, change: Change::default() },
         draft: Draft::default(),
     };
 
     // Whether a policy may be pruned depends on the routes that stay. A route in turn needs its policies.
     let remaining = planner.prune_routes(&desired);
     planner.plan_policies(&desired, &remaining)?;
-    let of_numbered = planner.losses_of_numbered_rules(&desired, &remaining);
     for (key, (name, rule, route)) in desired.routes {
         planner.plan_route(key, name, rule, route)?;
     }
-
-    planner.add_losses_of_rules(of_numbered);
     planner.finish()
 }
 
@@ -145,23 +129,24 @@ impl Planner<'_> {
         // The sort is stable, so policies stay before the routes that name them.
         self.draft.steps.sort_by_key(|step| step.change.action == Action::Remove.name());
 
-        let closed_on_purpose = self.after.closed_rules();
-        let changed_rules = std::mem::take(&mut self.after.changed_rules);
-        let changed_keys: Vec<RuleKey> = changed_rules.iter().map(|(rule, _)| rule.clone()).collect();
-        self.after.state.table.change_rules(changed_rules);
+        let effects = self.after.change.plan_with_policies(self.before.state.clone(), self.after.state.clone());
+        let checked = checks::plan(self.input.caller.permissions(), &self.after.change, &effects);
+        checked.map_err(|(rule, refusal)| match refusal {
+            Refusal::Invalid(invalid) => {
+                Error::Invalid(vec![desired::problem(EntryKind::Route, self.name_of(&rule), invalid)])
+            }
+            refusal => Error::Refused(refusal),
+        })?;
 
-        self.add_losses_of_host_policies(&changed_keys, &closed_on_purpose);
-        let warnings = self.warnings(&changed_keys);
-        let Draft { steps, unchanged, new_fields, losses, .. } = self.draft;
-        Ok(Plan {
-            steps,
-            unchanged,
-            losses,
-            warnings,
-            new_fields,
-            state: self.after.state,
-            table_before: self.before.table,
-        })
+        let warnings = self.warnings(&effects);
+        let Draft { steps, unchanged, new_fields, .. } = self.draft;
+        Ok(Plan { steps, unchanged, warnings, new_fields, effects })
+    }
+
+    /// The name of a route as the file has it, which locates an error.
+    fn name_of(&self, rule: &RuleKey) -> &str {
+        let mut names = self.input.request.routes.keys();
+        names.find(|name| desired::rule(name).is_ok_and(|own| own == *rule)).map_or("", String::as_str)
     }
 }
 

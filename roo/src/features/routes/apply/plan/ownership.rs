@@ -68,7 +68,7 @@ impl Planner<'_> {
 
     /// Whether to remove an entry that is not listed.
     pub(super) fn is_pruned(&mut self, key: &Key, owner: impl Fn() -> Owner) -> bool {
-        let caller = self.input.caller;
+        let caller = self.input.caller.permissions();
         let is_own = caller.may_read(key) && caller.may_write(key) && owner().is_set(self.input.set);
         if is_own && !self.input.request.prune {
             self.draft.warnings.stays_unlisted();

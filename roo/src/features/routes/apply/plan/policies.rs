@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-use roo_kv::{Key, Revision};
+use roo_kv::Key;
 use roo_route::policy::{NamedPolicy, PolicyName};
 use roo_route::{Route, ShellWord, fields};
 use serde_json::Value;
@@ -13,12 +13,11 @@ use super::{Planner, Step, change, put};
 use crate::features::routes::apply::Error;
 use crate::features::routes::apply::current::Current;
 use crate::features::routes::apply::desired::{self, DesiredState};
-use crate::features::routes::apply::loss::EntryLoss;
 use crate::features::routes::apply::model::EntryKind::Policy;
 use crate::features::routes::apply::model::EntryProblem;
+use crate::features::routes::change::checks;
 use crate::features::routes::prepare::Refusal;
-use crate::features::routes::protections::{Loss, weakened};
-use crate::features::routes::{self, StoredPolicy, Writer, validate, value};
+use crate::features::routes::{self, Writer, validate, value};
 use crate::store::keys;
 
 impl Planner<'_> {
@@ -41,18 +40,14 @@ impl Planner<'_> {
             let Some(action) = self.action(Policy, written, owner, before.as_ref() == Some(policy)) else { continue };
 
             self.check_hosts(name)?;
-            self.input.caller.writer().check_policy_directory(&self.before.table, policy).map_err(Error::Refused)?;
+            let caller = self.input.caller.permissions();
+            checks::policy(caller, &self.before.state, before.as_ref(), policy).map_err(Error::Refused)?;
             if let Err(invalid) = routes::check_policy_size(policy, before.as_ref(), users.total(name)) {
                 self.draft.conflicts.push(desired::problem(Policy, written, invalid));
             }
 
             let old = current.document(&key);
             let new = value::policy_document(policy);
-            // Listed routes are compared with their policies merged in.
-            if users.unlisted(name) > 0 {
-                let lost = weakened(&old, &new).into_iter().filter(Loss::needs_consent);
-                self.draft.losses.extend(lost.map(|loss| EntryLoss::Policy(name.clone(), loss)));
-            }
             self.draft.warnings.check_policy(name, &new);
 
             let mut ops = value::policy_ops(&current.vault, name, Some(policy))?;
@@ -61,9 +56,8 @@ impl Planner<'_> {
             self.draft.new_fields.extend(policy.newest_field().map(|field| (format!("policy {name}"), field)));
 
             self.after.policies.insert(name.clone(), policy.clone());
-            self.after.state.table.set_policy(name, policy.clone());
-            let stored = StoredPolicy { revision: seen.unwrap_or(Revision(0)), parsed: Ok(policy.clone()) };
-            self.after.state.policies.insert_mut(name.clone(), stored);
+            self.after.state.set_policy(name, Some(policy));
+            self.after.change.policies.insert(name.clone(), Some(policy.clone()));
         }
         Ok(())
     }
@@ -77,7 +71,8 @@ impl Planner<'_> {
             }
 
             self.check_hosts(name)?;
-            self.after.state.table.remove_policy(name);
+            self.after.state.set_policy(name, None);
+            self.after.change.policies.insert(name.clone(), None);
             if users.total(name) > 0 {
                 let message =
                     format!("it would be pruned, but routes use it; `roo policy show {}` lists them", ShellWord(name));
@@ -126,7 +121,7 @@ impl Planner<'_> {
     fn check_hosts(&self, name: &PolicyName) -> Result<(), Error> {
         let has_hosts =
             self.after.state.has_hosts(name) || self.before.policies.get(name).and_then(NamedPolicy::hosts).is_some();
-        match self.input.caller.writer() {
+        match self.input.caller.permissions().writer() {
             Writer::Scoped if has_hosts => Err(Error::Refused(Refusal::AdminOnly(&fields::policy_hosts()[0]))),
             _ => Ok(()),
         }

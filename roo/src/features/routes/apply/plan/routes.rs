@@ -1,6 +1,6 @@
 //! The steps of a plan that write or remove routes.
 
-use roo_kv::{Key, Op, Revision};
+use roo_kv::{Key, Op};
 use roo_route::policy::PolicyName;
 use roo_route::{Route, RuleKey};
 use serde_json::Value;
@@ -11,7 +11,8 @@ use crate::features::routes::apply::current::Owner;
 use crate::features::routes::apply::desired::{self, DesiredState};
 use crate::features::routes::apply::model::{EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::apply::{Error, SOURCE_PREFIX};
-use crate::features::routes::{Prepared, Stored, validate, value};
+use crate::features::routes::change::checks;
+use crate::features::routes::{Prepared, validate, value};
 use crate::store::keys;
 
 impl Planner<'_> {
@@ -27,11 +28,10 @@ impl Planner<'_> {
             };
 
             let old = current.document(key);
-            self.note_loss_of_removal(&rule, &old);
             let change = change(EntryKind::Route, &rule, Action::Remove, &old, &Value::Null);
             let ops = vec![Op::Delete { key: key.clone() }];
             self.draft.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops });
-            self.after.changed_rules.push((rule, None));
+            self.add_to_change(key, rule, None);
         }
         remaining
     }
@@ -54,21 +54,17 @@ impl Planner<'_> {
         let stored = self.comparable_stored_route(&key, route, owner.as_ref());
         let action = self.action(EntryKind::Route, name, owner, stored.as_ref() == Some(route));
 
-        // A route that is not written can still lose a protection, through a policy that the plan changes.
+        // A route that is not written can still conflict with a policy that the plan changes.
         let is_changed = |name: &PolicyName| self.before.policies.get(name) != self.after.policies.get(name);
         if action.is_none() && !route.settings().policies.iter().any(is_changed) {
             return Ok(());
         }
 
-        let served = match route.with_policies(|name| self.after.policies.get(name)) {
-            Ok(served) => served,
-            Err(error) => {
-                let field = Some("policies".to_owned());
-                self.draft.conflicts.push(EntryProblem { field, ..EntryProblem::new(EntryKind::Route, name, error) });
-                return Ok(());
-            }
-        };
-        self.note_losses_of_route(&key, &rule, stored, route, served);
+        if let Err(error) = route.with_policies(|name| self.after.policies.get(name)) {
+            let field = Some("policies".to_owned());
+            self.draft.conflicts.push(EntryProblem { field, ..EntryProblem::new(EntryKind::Route, name, error) });
+            return Ok(());
+        }
 
         let Some(action) = action else { return Ok(()) };
         let change =
@@ -104,24 +100,25 @@ impl Planner<'_> {
         change: EntryChange,
     ) -> Result<(), Error> {
         let current = self.input.current;
-        let state = &mut self.after.state;
+        let state = &self.after.state;
         let route = &prepared.route;
+        checks::route(self.input.caller.permissions(), state, &rule, route).map_err(Error::Refused)?;
         let named = &route.settings().policies;
-        let writer = self.input.caller.writer();
-        writer.check_login(&state.table, &rule).map_err(Error::Refused)?;
-        writer.check_directory(&state.table, route.directory()).map_err(Error::Refused)?;
         validate::check_derived_rules(&rule, (&state.table, state.named_by(&rule)), (&state.table, named))
             .map_err(|invalid| Error::Invalid(vec![desired::problem(EntryKind::Route, name, invalid)]))?;
 
         let ops = vec![put(key.clone(), prepared.seal(&current.vault, &key, None)?)];
         let seen = current.routes.get(&key).map(|entry| entry.mod_revision);
-        let parsed = Ok((rule.origin.clone(), route.clone()));
-        let served = Some(rule.origin.clone());
-        state.routes.insert(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
-
-        self.draft.steps.push(Step { change, key, seen, ops });
         self.draft.new_fields.extend(route.newest_field().map(|field| (format!("route {rule}"), field)));
-        self.after.changed_rules.push((rule, Some(prepared.route)));
+        self.add_to_change(&key, rule, Some(prepared.route));
+        self.draft.steps.push(Step { change, key, seen, ops });
         Ok(())
+    }
+
+    fn add_to_change(&mut self, key: &Key, rule: RuleKey, route: Option<Route>) {
+        if self.before.state.routes.get(key).is_some_and(|stored| stored.route().is_none()) {
+            self.after.change.unreadable.insert(rule.clone(), self.input.current.document(key));
+        }
+        self.after.change.routes.insert(rule, route);
     }
 }

@@ -8,10 +8,11 @@ use roo_route::policy::PolicyName;
 use serde_json::Value;
 
 use super::{Plan, Planner, writes_a_policy};
-use crate::features::routes::apply::Caller;
 use crate::features::routes::apply::current::Owner;
 use crate::features::routes::apply::model::EntryKind;
-use crate::features::routes::literals;
+use crate::features::routes::change::checks::Permissions;
+use crate::features::routes::change::effect::{self, Tense};
+use crate::features::routes::{State, change, literals};
 use crate::store::keys;
 
 const WARNINGS_MAX: usize = 100;
@@ -64,49 +65,55 @@ impl EntryWarnings {
 }
 
 impl Planner<'_> {
-    /// The warnings that need no I/O. The table must be complete.
-    pub(super) fn warnings(&self, changed_rules: &[RuleKey]) -> Vec<String> {
-        let mut of_table = self.warnings_of_rules(changed_rules);
-        of_table.extend(self.warnings_of_host_policies());
+    /// The warnings that need no I/O.
+    pub(super) fn warnings(&self, effects: &change::Plan) -> Vec<String> {
+        let tense = if self.input.request.dry_run { Tense::Planned } else { Tense::Written };
+        let may_read = |key: &Key| self.input.caller.permissions().may_read(key);
+
+        let mut of_table = self.warnings_of_rules(&effects.after);
+        of_table.extend(self.warnings_of_host_policies(&effects.after));
+        // A written route that is closed has this sentence among its warnings, so the set has it once.
+        of_table.extend(effect::sentences(&effects.closed, Tense::Written, may_read));
 
         let mut all = self.draft.warnings.to_lines();
+        all.extend(effect::sentences(&effects.notes, tense, may_read));
         all.extend(of_table);
         all.truncate(WARNINGS_MAX);
         all
     }
 
-    fn warnings_of_rules(&self, rules: &[RuleKey]) -> BTreeSet<String> {
-        let state = &self.after.state;
+    fn warnings_of_rules(&self, state: &State) -> BTreeSet<String> {
         let mut checked: BTreeMap<_, usize> = BTreeMap::new();
         let mut warnings = BTreeSet::new();
-        for rule in rules {
+        for rule in self.after.change.routes.keys() {
             let count = checked.entry(&rule.origin.host).or_default();
             *count += 1;
             if *count <= RULES_CHECKED_PER_HOST && warnings.len() < WARNINGS_MAX {
                 let of_host = state.findings_of_host(rule);
-                warnings.extend(state.warnings_with(rule, &of_host, |key| self.input.caller.may_read(key)));
+                warnings
+                    .extend(state.warnings_with(rule, &of_host, |key| self.input.caller.permissions().may_read(key)));
             }
         }
         warnings
     }
 
     /// A written policy with `hosts` may cause findings on any route.
-    fn warnings_of_host_policies(&self) -> Vec<String> {
-        let state = &self.after.state;
+    fn warnings_of_host_policies(&self, state: &State) -> Vec<String> {
         if !writes_a_policy(&self.draft.steps) || state.table.policies_with_hosts().next().is_none() {
             return Vec::new();
         }
 
         let findings = state.table_findings().into_iter();
-        let caused = findings.filter(|it| it.policy.is_some() && it.is_shown(|key| self.input.caller.may_read(key)));
+        let caused = findings
+            .filter(|it| it.policy.is_some() && it.is_shown(|key| self.input.caller.permissions().may_read(key)));
         caused.take(WARNINGS_MAX).map(|finding| finding.to_string()).collect()
     }
 }
 
 impl Plan {
     /// Adds the warnings about the excepted paths of the routes and policies that the steps write.
-    pub(in crate::features::routes::apply) async fn warn_of_exceptions(&mut self, caller: &dyn Caller) {
-        let findings = self.state.exception_warnings(None).await;
+    pub(in crate::features::routes::apply) async fn warn_of_exceptions(&mut self, caller: &dyn Permissions) {
+        let findings = self.effects.after.exception_warnings(None).await;
         let written: BTreeSet<&Key> = self.steps.iter().map(|step| &step.key).collect();
 
         for finding in findings.iter().filter(|finding| finding.is_shown(|key| caller.may_read(key))) {
@@ -118,13 +125,14 @@ impl Plan {
     }
 
     /// Adds the warnings about what the steps open. A written policy may change any route.
-    pub(in crate::features::routes::apply) async fn warn_of_openings(&mut self, caller: &dyn Caller) {
+    pub(in crate::features::routes::apply) async fn warn_of_openings(&mut self, caller: &dyn Permissions) {
         let mut rules: Vec<RuleKey> = self.steps.iter().filter_map(|step| keys::rule_of(step.key.as_str())).collect();
         if writes_a_policy(&self.steps) {
-            rules.extend(self.state.rules().filter(|rule| caller.may_read(&keys::rule(rule))));
+            rules.extend(self.effects.after.rules().filter(|rule| caller.may_read(&keys::rule(rule))));
         }
 
-        let opened = self.state.opening_warnings(&self.table_before, &rules, |key| caller.may_read(key)).await;
+        let opened =
+            self.effects.after.opening_warnings(&self.effects.before.table, &rules, |key| caller.may_read(key)).await;
         for warning in opened {
             if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
                 self.warnings.push(warning);

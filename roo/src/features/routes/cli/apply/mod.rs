@@ -195,7 +195,7 @@ async fn send(
                 return Err(Failure::Usage(refusal(&problems)));
             }
             (Some(problems), ..) => return Err(Failure::Failed(refusal(&problems))),
-            (_, Some(losses), Some(prompt)) => {
+            (_, Some(losses), Some(mut prompt)) => {
                 prompt.confirm(&losses)?;
                 request.confirmed = losses;
             }

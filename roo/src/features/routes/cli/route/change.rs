@@ -10,7 +10,6 @@ use crate::cli::output;
 use crate::cli::prompt::Confirmation;
 use crate::error::Failure;
 use crate::features::routes::apply::model::EntryKind;
-use crate::features::routes::cli::dry_run;
 use crate::features::routes::cli::entry::{self, Previous, WriteOptions};
 use crate::features::routes::file::shown;
 use crate::features::routes::literals;
@@ -22,8 +21,8 @@ pub(crate) async fn write(
     client: &ClientArgs,
     rule: &RuleKey,
     value: Option<Bytes>,
-    mut options: WriteOptions<'_>,
-    mut confirmation: Confirmation,
+    options: WriteOptions<'_>,
+    confirmation: Confirmation,
 ) -> Result<(), Failure> {
     let value = value.map(|value| shown::document(EntryKind::Route, &value).map_or(value, Bytes::from));
     value.as_deref().map_or(Ok(()), refuse_private_key)?;
@@ -35,17 +34,7 @@ pub(crate) async fn write(
     }
 
     let change = Change::new(rule, &previous, value.as_deref());
-    let mut risks = change.risks();
-    if let Some(value) = value.as_ref().filter(|_| confirmation.can_ask()) {
-        risks.extend(dry_run::route_conflict(client, rule, value).await);
-    }
-    if confirmation.ask(&risks)? {
-        // The user agreed to replace this revision, not one that was written while the prompt was open.
-        if let Previous::Present { revision, .. } = previous {
-            options.if_revision = options.if_revision.or(revision);
-        }
-    }
-
+    let confirmation = confirmation.for_revision(previous.revision().filter(|_| options.if_revision.is_none()));
     let response = entry::write(client, key.as_str(), value, options, confirmation).await?;
     client.done(&response, "")?;
     change.report(client);
@@ -108,21 +97,7 @@ impl Change {
         Self { rule: rule.clone(), kind }
     }
 
-    /// A sentence for each protection that the write would drop.
-    pub(crate) fn risks(&self) -> Vec<String> {
-        let rule = &self.rule;
-        match &self.kind {
-            Kind::Replace { old, new } => {
-                old.protections_lost_in(new).iter().map(|lost| format!("route {rule} {lost}")).collect()
-            }
-            Kind::Remove(old) if !old.protections().is_empty() => {
-                vec![format!("route {rule} would be removed with its protection: {}", old.protections().join(", "))]
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    /// Reports on stderr what the write did. A dropped protection is a warning, also with `--json`.
+    /// Reports on stderr what the write did. The node's warnings name the protections that it has dropped.
     pub(crate) fn report(&self, client: &ClientArgs) {
         let rule = &self.rule;
         match &self.kind {
@@ -131,9 +106,6 @@ impl Change {
             Kind::Replace { old, new } => {
                 client.report(format_args!("replaced route {rule} -> {}{}", new.target(), suffix(new)));
                 old.differences_in(new).iter().for_each(|line| client.report(line));
-                for lost in old.protections_lost_in(new) {
-                    output::warn(format_args!("route {rule} {}", lost.describe_applied()));
-                }
             }
             Kind::Remove(old) => client.report(format_args!("removed route {rule}{}", suffix(old))),
             Kind::Unknown => client.report(format_args!(

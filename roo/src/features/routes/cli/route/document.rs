@@ -10,7 +10,7 @@ use serde_json::Value;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, Pem, X509Certificate};
 
 use crate::cli::output;
-use crate::features::routes::protections::{Loss, Protections, weakened};
+use crate::features::routes::protections::Protections;
 use crate::features::routes::{credentials, secrets, value};
 use crate::input;
 
@@ -116,19 +116,9 @@ impl Document {
         }
     }
 
-    /// Whether it is a policy that applies to hosts by itself.
-    pub(crate) fn has_hosts(&self) -> bool {
-        self.settings.contains_key("hosts")
-    }
-
     /// Short names of what protects the route.
     pub(crate) fn protections(&self) -> Vec<String> {
         Protections(&self.json).names()
-    }
-
-    /// What the user must agree to before `next` replaces this document.
-    pub(crate) fn protections_lost_in(&self, next: &Self) -> Vec<Loss> {
-        weakened(&self.json, &next.json).into_iter().filter(Loss::needs_consent).collect()
     }
 }
 
@@ -193,37 +183,6 @@ mod tests {
             (json!({ "tls": { "client_certificate": "billing" } }), "upstream-mTLS"),
         ] {
             assert_eq!(document(settings).protections().join(","), expected);
-        }
-    }
-
-    #[test]
-    fn only_a_weaker_route_loses_a_protection() {
-        let required = || json!({ "client_tls": { "ca": ca() } });
-        for (strong, weak, setting) in [
-            (required(), json!({}), "client_tls.ca"),
-            (required(), json!({ "client_tls": { "ca": ca(), "optional": true } }), "client_tls.optional"),
-            (
-                json!({ "client_tls": { "min_version": "1.3" } }),
-                json!({ "client_tls": { "min_version": "1.2" } }),
-                "client_tls.min_version",
-            ),
-            (json!({ "tls": { "client_certificate": "billing" } }), json!({}), "tls.client_certificate"),
-            (json!({}), json!({ "tls": { "insecure": true } }), "tls.insecure"),
-            (json!({ "auth": { "basic": ["ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="] } }), json!({}), "auth.basic"),
-            (json!({ "auth": { "forward": "http://auth" } }), json!({ "auth": "none" }), "auth.forward"),
-            (json!({ "allow_clients": [] }), json!({}), "allow_clients"),
-            (json!({ "deny_clients": ["10.0.0.0/8"] }), json!({}), "deny_clients"),
-            (json!({ "allow_clients": "10.0.0.0/8" }), json!({ "allow_clients": "0.0.0.0/0" }), "allow_clients"),
-            (json!({ "rate_limit": "10/s" }), json!({}), "rate_limit"),
-            (json!({ "max_in_flight": 5 }), json!({}), "max_in_flight"),
-            (json!({ "max_body_bytes": 5 }), json!({}), "max_body_bytes"),
-            (json!({ "hsts": true }), json!({}), "hsts"),
-            (json!({ "policies": ["a", "staff"] }), json!({ "policies": ["a"] }), "`staff`"),
-        ] {
-            let (strong, weak) = (document(strong), document(weak));
-            let lost = strong.protections_lost_in(&weak);
-            assert!(matches!(&lost[..], [one] if one.to_string().contains(setting)), "{setting}: {lost:?}");
-            assert!(weak.protections_lost_in(&strong).is_empty() && strong.protections_lost_in(&strong).is_empty());
         }
     }
 

@@ -15,7 +15,7 @@ use crate::cli::prompt::Consent;
 use crate::cli::{cause, output};
 use crate::error::Failure;
 use crate::features::routes::apply::{SOURCE_PREFIX, desired};
-use crate::features::routes::cli::{dry_run, entry};
+use crate::features::routes::cli::entry;
 use crate::features::routes::file::typed;
 use crate::features::routes::model::Policy;
 use crate::features::routes::value;
@@ -263,20 +263,7 @@ async fn edit(
             return client.done(br#"{"ok":true}"#, format_args!("{target} is unchanged"));
         }
 
-        let lost = old.protections_lost_in(&new);
         let mut confirmation = consent.confirmation(user.is_some());
-        if confirmation.can_ask() {
-            let mut risks: Vec<_> = lost.iter().map(|lost| format!("{target} {lost}")).collect();
-            match target {
-                Target::Route(rule) => risks.extend(dry_run::route_conflict(client, rule, body.as_bytes()).await),
-                Target::Policy(name) if old.has_hosts() || new.has_hosts() => {
-                    risks = dry_run::policy_risks(client, name, &body).await?;
-                }
-                Target::Policy(_) => {}
-            }
-            confirmation.ask(&risks)?;
-        }
-
         let path = format!("{}?{query}", target.path());
         let (head, response) = confirmation.request(client, Method::PUT, &path, body.into()).await?;
         if head.status == StatusCode::PRECONDITION_FAILED {
@@ -289,7 +276,6 @@ async fn edit(
 
         client.done(&response, format_args!("changed {target}"))?;
         old.differences_in(&new).iter().for_each(|line| client.report(line));
-        lost.iter().for_each(|lost| output::warn(format_args!("{target} {}", lost.describe_applied())));
         if let Some(set) = source.strip_prefix(SOURCE_PREFIX) {
             output::warn(format_args!("{target} belongs to the set `{set}`; its next apply reverts this change"));
         }

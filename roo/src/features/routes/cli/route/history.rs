@@ -11,7 +11,7 @@ use crate::cli::output;
 use crate::cli::prompt::Consent;
 use crate::cli::response::{Response, cells};
 use crate::error::Failure;
-use crate::features::routes::cli::entry::{self, Previous};
+use crate::features::routes::cli::entry;
 use crate::features::routes::model::{RolledBack, Version};
 use crate::store::keys;
 
@@ -67,26 +67,9 @@ pub(super) async fn rollback(client: &ClientArgs, args: &RollbackArgs) -> Result
         Change::new(&rule, &current, route.as_deref().map(str::as_bytes))
     };
 
-    let mut number = args.number;
-    let mut seen = None;
-    let mut confirmation = args.consent.confirmation(false);
-    if confirmation.can_ask() {
-        let versions = versions(client, &rule).await?;
-        let wanted = match number {
-            Some(number) => versions.iter().find(|version| version.version == number),
-            None => versions.get(1),
-        };
-        let risks = wanted.map(|version| change(version).risks()).unwrap_or_default();
-        if confirmation.ask(&risks)? {
-            // The user agreed to this change, not to another that a write in the meantime would make of it.
-            number = wanted.map(|version| version.version);
-            seen = if let Previous::Present { revision, .. } = &current { *revision } else { None };
-        }
-    }
-
-    let query = [("version", number), ("prev_revision", seen)];
-    let query: Vec<String> = query.iter().filter_map(|(name, value)| Some(format!("{name}={}", (*value)?))).collect();
-    let path = format!("/roo/v1/rollback/{}?{}", escape(&rule.to_string()), query.join("&"));
+    let query = args.number.map(|number| format!("version={number}")).unwrap_or_default();
+    let path = format!("/roo/v1/rollback/{}?{query}", escape(&rule.to_string()));
+    let mut confirmation = args.consent.confirmation(false).for_revision(current.revision());
     let response = confirmation.send(client, Method::POST, &path, Bytes::new()).await?;
 
     let RolledBack { restored, .. } = client::parse(&response)?;

@@ -79,8 +79,6 @@ async fn remove_all(client: &ClientArgs, target: &Target, consent: Consent) -> R
 
     let changes: Vec<Change> = routes.iter().map(|(rule, entry)| removal(rule, entry)).collect();
     let mut confirmation = consent.confirmation(false);
-    confirmation.ask(&Vec::from_iter(changes.iter().flat_map(Change::risks)))?;
-
     let response = confirmation.send(client, Method::POST, "/roo/v1/txn", response::body(&transaction)).await?;
     if !client::parse::<TransactionResult>(&response)?.succeeded {
         return Err(Failure::Failed(format!("a route of {target} has changed meanwhile; nothing was removed")));
