@@ -54,7 +54,7 @@ impl Api {
 pub(crate) fn refused(refusal: Refusal) -> ApiError {
     match refusal {
         Refusal::Level(message) => ApiError::new(StatusCode::CONFLICT, "feature-level", message),
-        Refusal::Full { .. } => {
+        Refusal::Full { .. } | Refusal::Memory { .. } => {
             ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", refusal.to_string()).hint(refusal.fix())
         }
     }

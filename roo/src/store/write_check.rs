@@ -13,6 +13,12 @@ pub(crate) enum Refusal {
     Level(String),
     #[error("the store would have {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
     Full { bytes: usize, max: usize },
+    #[error(
+        "this node would need about {} MiB of memory for {routes} routes, and can use {} MiB; nothing was changed",
+        bytes.div_ceil(1 << 20),
+        max >> 20
+    )]
+    Memory { routes: usize, bytes: usize, max: usize },
 }
 
 impl Refusal {
@@ -20,6 +26,7 @@ impl Refusal {
         match self {
             Self::Level(_) => "finish the upgrade on all nodes",
             Self::Full { .. } => "delete keys, or raise --store-bytes on all nodes if they have the memory",
+            Self::Memory { .. } => "give all nodes more memory, or apply fewer routes",
         }
     }
 }

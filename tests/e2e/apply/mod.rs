@@ -8,6 +8,7 @@ mod follow;
 mod input;
 mod protection;
 mod sets;
+mod small_machine;
 mod values;
 
 use std::process::Stdio;

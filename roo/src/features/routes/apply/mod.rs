@@ -9,6 +9,7 @@ pub(crate) mod desired;
 pub(crate) mod diff;
 mod export;
 pub(crate) mod follow;
+mod memory;
 pub(crate) mod model;
 mod plan;
 mod write;
@@ -29,6 +30,7 @@ use super::prepare::Refusal;
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::input::quote;
 use crate::model::OK;
+use crate::process::allocator;
 use crate::store::vault::Vault;
 use crate::store::{keys, write_check};
 use crate::task::{self, spawn_blocking};
@@ -118,7 +120,8 @@ impl Applier {
             let _turn = turn;
             let (mut waited, mut plans) = (Duration::ZERO, 0);
             loop {
-                match applier.attempt(&request, &caller, &mut plans).await {
+                // Several threads plan and write in turn, and the allocator would keep the freed pages of each.
+                match allocator::without_decay(applier.attempt(&request, &caller, &mut plans)).await {
                     Ok(Some(applied)) => return Ok(applied),
                     Ok(None) if waited < CONTENTION_TIMEOUT && plans < PLANS_MAX => {
                         let pause = Duration::from_millis(fastrand::u64(20..200));
@@ -140,6 +143,7 @@ impl Applier {
         plans: &mut usize,
     ) -> Result<Option<Applied>, Error> {
         let name = set_name(request.name.as_deref())?;
+        memory::check(request, &self.routes.state()).map_err(Error::Full)?;
         // Before the entries, so that it differs if another write changes a guard while they are read.
         let last = self.store.get(&keys::last_apply(), ReadLevel::Linearizable).await?;
         if let Some((key, revision)) = caller.precondition()
