@@ -11,7 +11,8 @@ use crate::support::context::Context;
 #[test]
 fn only_a_source_of_the_binary_or_its_libraries_outdates_it() -> Result<()> {
     let context = Context::new();
-    fs::create_dir(context.path("deps"))?;
+    let outputs = context.path("build/roo/1/out");
+    fs::create_dir_all(&outputs)?;
     for (output, list, source) in [
         ("roo-1", "roo-1.d", "main.rs"),
         ("roo-2", "roo-2.d", "main_test.rs"),
@@ -19,11 +20,11 @@ fn only_a_source_of_the_binary_or_its_libraries_outdates_it() -> Result<()> {
         ("roo_kv-2", "roo_kv-2.d", "lib_test.rs"),
     ] {
         fs::write(context.path(source), "")?;
-        fs::write(context.path("deps").join(list), format!("{output}: {source}\n\n{source}:\n"))?;
-        fs::write(context.path("deps").join(output), "")?;
+        fs::write(outputs.join(list), format!("{output}: {source}\n\n{source}:\n"))?;
+        fs::write(outputs.join(output), "")?;
     }
     let (binary, built) = (context.path("roo"), SystemTime::now() + Duration::from_secs(1));
-    fs::hard_link(context.path("deps/roo-1"), &binary)?;
+    fs::hard_link(outputs.join("roo-1"), &binary)?;
     File::open(&binary)?.set_modified(built)?;
     for (source, outdates) in [("main.rs", true), ("main_test.rs", false), ("lib.rs", true), ("lib_test.rs", false)] {
         let file = File::open(context.path(source))?;

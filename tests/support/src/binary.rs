@@ -12,7 +12,8 @@ use std::sync::LazyLock;
 pub fn roo_bin() -> PathBuf {
     static BUILT: LazyLock<(PathBuf, Option<PathBuf>)> = LazyLock::new(|| {
         let own = std::env::current_exe().expect("a program has a path");
-        let binary = own.ancestors().nth(2).expect("a test is in the folder `deps`").join("roo");
+        // Cargo puts a test at `PROFILE/build/PACKAGE/HASH/out/NAME`.
+        let binary = own.ancestors().nth(5).expect("a test is below its profile's folder").join("roo");
         let newer = newer_source(&binary, &Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
         (binary, newer)
     });
@@ -30,23 +31,34 @@ pub fn roo_bin() -> PathBuf {
 }
 
 /// A source file of the binary or of Roo's libraries that has changed since the binary was linked. rustc lists the files of
-/// each crate in `deps/*.d`; those of test programs are left out, since no build of the binary follows a change to them.
+/// each crate in a `.d` file; those of test programs are left out, since no build of the binary follows a change to them.
 pub fn newer_source(binary: &Path, workspace: &Path) -> Option<PathBuf> {
-    let (built, deps) = (binary.metadata().ok()?, binary.with_file_name("deps"));
-    let is_linked = |name: &str| match name.split_once('-') {
-        Some(("roo", _)) => {
-            deps.join(name).metadata().is_ok_and(|it| (it.ino(), it.len()) == (built.ino(), built.len()))
+    let built = binary.metadata().ok()?;
+    let is_linked = |list: &PathBuf| {
+        let name = list.file_stem().unwrap_or_default().to_string_lossy();
+        match name.split_once('-') {
+            _ if list.extension().is_none_or(|extension| extension != "d") => false,
+            Some(("roo", _)) => {
+                list.with_extension("").metadata().is_ok_and(|it| (it.ino(), it.len()) == (built.ino(), built.len()))
+            }
+            Some(("roo_test_support", _)) => false,
+            _ => name.starts_with("roo_") && list.with_file_name(format!("lib{name}.rlib")).exists(),
         }
-        Some(("roo_test_support", _)) => false,
-        _ => name.starts_with("roo_") && deps.join(format!("lib{name}.rlib")).exists(),
     };
-    let lists = std::fs::read_dir(&deps).ok()?.flatten().filter_map(|entry| {
-        let is_wanted = entry.file_name().to_str()?.strip_suffix(".d").is_some_and(is_linked);
-        std::fs::read_to_string(is_wanted.then(|| entry.path())?).ok()
-    });
+
+    let packages = entries(binary.with_file_name("build"));
+    let own =
+        packages.filter(|package| package.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"roo")));
+    let outputs = own.flat_map(entries).flat_map(|unit| entries(unit.join("out")));
+    let lists = outputs.filter(is_linked).filter_map(|list| std::fs::read_to_string(list).ok());
+
     let is_newer =
         |source: &&str| workspace.join(source).metadata().and_then(|it| it.modified()).ok() > built.modified().ok();
     let sources =
         |list: String| list.lines().filter_map(|line| line.strip_suffix(':')).find(is_newer).map(PathBuf::from);
     lists.filter_map(sources).next()
+}
+
+fn entries(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
