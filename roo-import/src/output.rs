@@ -157,8 +157,12 @@ fn report_guarded_directories(context: &Context<'_>, origin: &Origin, rules: &Ru
             !rule::refuses(serving)
                 && (rule::refuses(&guard.document) || GUARDS.into_iter().chain(["rate_limit"]).any(lacks))
         });
-        if is_lost {
-            let warning = format!("{}: the expression {}", guard.place, general::guarded_directories(&file));
+        // Roo adds no slash to a name with an extension that it looks up itself.
+        let has_files =
+            serving.is_some_and(|rule| rule::directory(&rule.document).is_some() || rule::is_php(&rule.document));
+        let file = if has_files { file.trim_end_matches(".png") } else { &file };
+        if is_lost && !guard.when.may_take(&[file]) && guard.when.may_take(&[file, &format!("{file}/")]) {
+            let warning = format!("{}: the expression {}", guard.place, general::guarded_directories(file));
             context.for_site(origin, || context.warn(warning));
         }
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use roo_route::{HostName, HostPattern, Origin, Route, RuleKey, Scheme};
 
 use super::change_log::ChangeLog;
-use super::rules::{Changes, Rule, Rules, Surroundings};
+use super::rules::{Changes, Rule, Rules};
+use super::surroundings::Surroundings;
 use super::{HostRoutes, RouteTable, port_of};
 use crate::map::{Shared, shared};
 

@@ -203,7 +203,18 @@ impl GuardCheck<'_> {
         let route = &self.entry.route;
         let path = self.facts.target.path;
         let name = &path[path.rfind('/').unwrap_or_default()..];
-        route.files().is_some() && name.contains('.') || route.is_fastcgi() && is_script_name(path)
+        let has_files = route.files().is_some() || route.is_fastcgi() && route.files_root().is_some();
+        has_files && name.contains('.') && !has_path_info(path) || route.is_fastcgi() && is_script_name(path)
+    }
+
+    /// A name that turns out to be no file goes to the script for all paths, whose application may ignore a final slash.
+    ///
+    /// `^/users/[^/]+/$` is restricted:
+    /// - Refused: `/users/j.doe`, if `index.php` serves it.
+    /// - Admitted: `/users/a.png`, if that is a file.
+    pub(crate) fn by_page_with_slash(&self) -> Option<usize> {
+        let is_unchecked = self.names_file() && !is_script_name(self.facts.target.path);
+        is_unchecked.then(|| self.covering(AliasKind::Spelling, &self.facts, &|_| true))?
     }
 
     /// A file or a script has the guards of its other paths.

@@ -41,6 +41,7 @@ pub(crate) mod spelling;
 mod start_index;
 mod sticky;
 mod streams;
+mod surroundings;
 pub(crate) mod target;
 mod upstream_guard;
 mod versions;

@@ -5,18 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
-use roo_route::policy::{PolicyName, Settings, Sticky};
-use roo_route::{Access, HostPattern, Origin, OriginSettings, Route, RuleKey};
+use roo_route::policy::{PolicyName, Settings};
+use roo_route::{Access, Origin, OriginSettings, Route, RuleKey};
 
-use super::admitted_by::StrangerRule;
-use super::entry::Neighbours;
 use super::index::Index;
-use super::inheritance::unconditional::{self, Decided, Sources};
+use super::inheritance::unconditional::{self, Decided};
 use super::inheritance::{Heir, Inherited, Role};
 use super::overlap::Placed;
 use super::policies::NamedPolicies;
+use super::surroundings::{Links, Relations, Surroundings};
 use super::versions::{Versions, Written};
-use super::{Entry, sticky, visits};
+use super::{Entry, visits};
 
 /// New routes for rules of one origin. `None` removes the rule.
 pub(super) type Changes = BTreeMap<RuleKey, Option<Route>>;
@@ -27,7 +26,7 @@ pub(crate) struct Rules {
     list: Vec<Rule>,
     pub(super) restricts_access: bool,
     /// `None` if no rule inherits or passes anything on.
-    links: Option<Arc<Links>>,
+    pub(super) links: Option<Arc<Links>>,
     /// Built before the table is served, if requests [need it](Rules::needs_index).
     index: OnceLock<Box<Index>>,
     accesses: OnceLock<Vec<[Access; 2]>>,
@@ -39,45 +38,6 @@ pub(crate) struct Rule {
     /// The route as it was set, if it is served differently.
     written: Option<Arc<Route>>,
     pub(super) role: Option<Arc<Role>>,
-}
-
-/// What the rules of an origin depend on, outside that origin.
-pub(super) struct Surroundings<'a> {
-    pub(super) policies: &'a NamedPolicies,
-    /// The origin that would serve the host if it had no routes of its own, if any of its rules passes something on.
-    pub(super) wildcard: Option<&'a Arc<Rules>>,
-    /// For an HTTP origin, the origin to which it would redirect, if that protects or hides anything.
-    pub(super) https: Option<&'a Arc<Rules>>,
-}
-
-impl<'a> Surroundings<'a> {
-    /// For a TCP or UDP rule, which inherits nothing.
-    pub(super) fn of_stream(policies: &'a NamedPolicies) -> Surroundings<'a> {
-        Surroundings { policies, wildcard: None, https: None }
-    }
-
-    /// Whether any of `rules`, which are all rules of one origin, may inherit or pass something on.
-    pub(super) fn may_have_inheritance(&self, rules: &[Placed<'_>]) -> bool {
-        let first = rules[0].key;
-        let may_have_heirs = rules.len() > 1 || matches!(first.origin.host, HostPattern::Wildcard(_));
-        let passes_on =
-            may_have_heirs && rules.iter().any(|rule| rule.route.restricts_access() || is_refusal(rule.route));
-        first.transport.is_none() && (passes_on || self.wildcard.is_some() || self.https.is_some())
-    }
-}
-
-/// A policy that the route names may have the fixed error, but such a route counts as restricted anyway.
-fn is_refusal(route: &Route) -> bool {
-    route.is_block() && route.settings().matching.is_some()
-}
-
-/// What the requests of an origin need to decide their inheritance, and what the hosts below a wildcard need.
-pub(super) struct Links {
-    pub(super) policies: NamedPolicies,
-    /// As in [`Surroundings`], if that or this origin passes something on for some requests only.
-    pub(super) wildcard: Option<Arc<Rules>>,
-    pub(super) https: Option<Arc<Rules>>,
-    sources: Sources,
 }
 
 impl Rule {
@@ -258,50 +218,6 @@ impl Rules {
         (takes_all && rule.entry.derived.is_empty() && !self.depends_on_other_origins()).then_some(&rule.entry)
     }
 
-    /// Whether a request may inherit from the wildcard, or be left to HTTPS.
-    pub(super) fn depends_on_other_origins(&self) -> bool {
-        self.links.as_ref().is_some_and(|links| links.wildcard.is_some() || links.https.is_some())
-    }
-
-    /// The wildcard's rules, if some requests inherit from them and others do not.
-    fn wildcard(&self) -> Option<&Rules> {
-        self.links.as_ref()?.wildcard.as_deref()
-    }
-
-    /// These rules, and then those of [that wildcard](Rules::wildcard).
-    pub(crate) fn with_wildcard(&self) -> impl Iterator<Item = &Rule> {
-        self.iter().chain(self.wildcard().into_iter().flat_map(Rules::iter))
-    }
-
-    pub(super) fn sources(&self) -> Option<&Sources> {
-        self.links.as_ref().map(|links| &links.sources).filter(|sources| !sources.is_empty())
-    }
-
-    /// Whether the hosts below this wildcard inherit anything.
-    pub(super) fn passes_on(&self) -> bool {
-        self.sources().is_some() || self.passes_on_by_request()
-    }
-
-    /// Whether they inherit for some requests only: from a rule with a path or with conditions.
-    pub(super) fn passes_on_by_request(&self) -> bool {
-        self.links.is_some()
-            && self.list.iter().any(|rule| {
-                let is_source = rule.role.as_ref().is_some_and(|role| role.source.is_some());
-                let is_partial = !rule.key().path.is_root() || rule.settings().matching.is_some();
-                is_source && is_partial || is_refusal(&rule.entry.route)
-            })
-    }
-
-    /// Whether some of its requests need a login, a listed address or a certificate, or get a fixed error.
-    pub(super) fn protects_or_hides(&self) -> bool {
-        self.wildcard().is_some()
-            || self
-                .list
-                .iter()
-                .flat_map(|rule| rule.entry.versions())
-                .any(|it| it.route.is_protected() || it.is_block())
-    }
-
     /// A failover asks the index even about the only rule. TCP and UDP rules have no use for one.
     pub(super) fn needs_index(&self) -> bool {
         self.list[0].key().transport.is_none() && self.only().is_none_or(|entry| entry.standby.is_some())
@@ -345,42 +261,6 @@ impl Rules {
 /// The policies whose exceptions hold for a route, besides those of its host.
 fn named_policies<'a>(route: &'a Route, inherited: &'a [Inherited]) -> impl Iterator<Item = &'a PolicyName> {
     route.settings().policies.iter().chain(inherited.iter().flat_map(|one| one.source.policies()))
-}
-
-/// What the other rules mean for one rule.
-struct Relations {
-    role: Option<Arc<Role>>,
-    neighbours: Option<Arc<Neighbours>>,
-    sticky: Option<Sticky>,
-}
-
-impl Relations {
-    /// One for each of `rules`.
-    fn of_rules(
-        rules: &[Placed<'_>],
-        decided: Vec<(Role, Vec<Inherited>)>,
-        surroundings: &Surroundings<'_>,
-    ) -> Vec<Relations> {
-        let of_wildcard = surroundings.wildcard.into_iter().flat_map(|rules| rules.iter().map(Placed::from));
-        let all_stranger_rules = StrangerRule::among(rules.iter().copied().chain(of_wildcard));
-        let mut decided = decided.into_iter();
-
-        let all = rules.iter().zip(sticky::shared(rules, surroundings.policies)).map(|(rule, sticky)| {
-            let (role, inherited) = decided.next().unzip();
-            let inherited = inherited.unwrap_or_default();
-            let reach = role.as_ref().and_then(|role| role.heir.as_ref()).map(|heir| heir.reach);
-            let stranger_rules = StrangerRule::of_rule(&all_stranger_rules, *rule, reach);
-
-            let has_neighbours = !inherited.is_empty() || !stranger_rules.is_empty();
-            let neighbours = has_neighbours.then(|| Arc::new(Neighbours { inherited, stranger_rules }));
-            Relations { role: role.map(Arc::new), neighbours, sticky }
-        });
-        all.collect()
-    }
-
-    fn inherited(&self) -> &[Inherited] {
-        self.neighbours.as_ref().map_or(&[], |neighbours| &neighbours.inherited)
-    }
 }
 
 impl Draft<'_> {

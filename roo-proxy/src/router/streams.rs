@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use roo_route::{HostName, HostPattern, Route, RuleKey, Scheme, Transport};
 
-use super::rules::{Rules, Surroundings};
+use super::rules::Rules;
+use super::surroundings::Surroundings;
 use super::{Entry, RouteTable, RuleFinding};
 use crate::map::{Shared, shared};
 

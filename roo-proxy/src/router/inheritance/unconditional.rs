@@ -9,7 +9,7 @@ use roo_route::{PathPrefix, Restrictions, Route};
 
 use super::{Heir, Inherited, Position, Reach, Role, Source};
 use crate::router::overlap::Placed;
-use crate::router::rules::Surroundings;
+use crate::router::surroundings::Surroundings;
 use crate::router::{order, visits};
 
 /// The sources of one origin that have no conditions. Each has the position of its group among those of its prefix.

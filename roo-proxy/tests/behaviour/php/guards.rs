@@ -69,6 +69,18 @@ async fn a_guard_on_the_clean_url_of_an_index_script_covers_the_script() {
     }
 }
 
+#[tokio::test]
+async fn no_slash_is_added_to_the_name_of_a_file_or_a_script() {
+    let php = Php::start(&["index.php", "login.php", "users/a.png"]);
+    let open = json!({"files": {"root": php.root.path()}});
+    let hidden = with(hidden(), &json!({"match": {"regex": r"^/login\.php/|^/users/[^/]+/$"}}));
+    php.rules(&[("", open), ("/;hidden", hidden)]);
+
+    for (path, expected) in [("/login.php", 200), ("/login.php/x", 404), ("/users/a.png", 200), ("/users/j.doe", 400)] {
+        assert_eq!(status(&php.explained(path).await), expected, "{path}");
+    }
+}
+
 /// The file's own path, and the others by which an open site serves it.
 fn urls(file: &str) -> Vec<String> {
     let mut urls = vec![file.to_owned()];

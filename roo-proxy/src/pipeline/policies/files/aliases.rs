@@ -59,6 +59,11 @@ impl Aliases<'_> {
         self.1.bypassed_rule(Some(&Alias { via, path: &encoded(path), through: None }))
     }
 
+    /// See [`GuardCheck::by_page_with_slash`].
+    pub(super) fn page_with_slash(&self) -> Option<usize> {
+        self.1.by_page_with_slash()
+    }
+
     /// Only the policies that the request's rule lacks count.
     pub(super) fn excepted(&self, via: AliasKind, path: &str) -> Option<usize> {
         self.1.leaves_exception(via, &encoded(path))

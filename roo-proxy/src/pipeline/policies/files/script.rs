@@ -187,6 +187,10 @@ impl Scripts {
         let sent = percent_decode_str(without_query(&search.request.path)).decode_utf8_lossy();
         let is_named = page.is_some() && sent.contains(file.rsplit('/').next().unwrap_or(file));
 
+        if is_front && let Some(rule) = search.check(|aliases| aliases.page_with_slash()) {
+            return Some(rule);
+        }
+
         // The rule, and not the client, has chosen the script.
         let is_chosen = is_front && !is_named && (self.is_partial || path_info == Some(""));
         if is_chosen || self.script_in_prefix.as_deref() == Some(file) {
