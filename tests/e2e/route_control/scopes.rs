@@ -217,3 +217,22 @@ async fn a_token_for_a_wildcard_alone_passes_no_login_to_other_hosts() -> Result
     ensure!(write(&team, "*.a.test:http", &login("http://127.0.0.1:11")).await?.0 == 200);
     call(&team, Method::DELETE, "kv/com.roo.host:*.a.test:http", "", 403).await.map(drop)
 }
+
+#[tokio::test]
+async fn a_token_names_a_missing_policy_only_if_it_could_read_it() -> Result<()> {
+    let context = Context::new();
+    let node = secured(&context).await?;
+    let route = json!({ "to": "http://127.0.0.1:9", "policies": "later" }).to_string();
+    node.route("a.test:http/given/", &route).await?;
+
+    let team = scoped(&node, "team", "com.roo.host:a.test:").await?;
+    let all = scoped(&node, "all", "com.roo.").await?;
+    for (api, path, is_refused) in [(&team, "new", true), (&team, "given", false), (&all, "new", false)] {
+        let url = format!("/roo/v1/kv/com.roo.host:a.test:http/{path}/");
+        let written = api.call(Method::PUT, &url, route.clone()).await?;
+        let text = written.text();
+        ensure!(written.status.as_u16() == if is_refused { 403 } else { 200 }, "{path}: {text}");
+        ensure!(!is_refused || text.contains("the policy later does not exist"), "{text}");
+    }
+    Ok(())
+}

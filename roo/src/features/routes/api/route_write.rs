@@ -112,6 +112,7 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
             "have an administrator write the route; the token can then change its other settings"
         }
         Refusal::TakesCredentials(name) => &format!("use a token that has `--read {}`", keys::policy(&name)),
+        Refusal::NamesMissingPolicy(_) => "check the name, or have an administrator create the policy first",
         Refusal::ChangesPort(_) => "choose another port",
         Refusal::PassesProtectionOn(_) => "use a token that has `--host` for the wildcard",
     };

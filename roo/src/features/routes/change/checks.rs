@@ -52,6 +52,7 @@ pub(crate) fn route(caller: &dyn Permissions, state: &State, rule: &RuleKey, rou
     }
     check_downloads(state, route.directory())?;
     check_named_policies(caller, state, route)?;
+    check_missing_policies(caller, state, route, stored)?;
     check_port(caller, state, rule)?;
 
     // A destination that an administrator has given this route may stay.
@@ -127,6 +128,22 @@ fn check_named_policies(caller: &dyn Permissions, state: &State, route: &Route) 
     let mut foreign = route.settings().policies.iter().filter(|name| !caller.may_read(&keys::policy(name)));
     let secret = foreign.find(|name| state.policy(name).is_some_and(has_credentials));
     secret.map_or(Ok(()), |name| Err(Refusal::TakesCredentials(name.clone())))
+}
+
+/// A policy that an administrator creates later may have credentials.
+fn check_missing_policies(
+    caller: &dyn Permissions,
+    state: &State,
+    route: &Route,
+    stored: Option<&Route>,
+) -> Result<(), Refusal> {
+    for name in &route.settings().policies {
+        let is_kept = stored.is_some_and(|stored| stored.settings().policies.contains(name));
+        if !is_kept && state.policy(name).is_none() && !caller.may_read(&keys::policy(name)) {
+            return Err(Refusal::NamesMissingPolicy(name.clone()));
+        }
+    }
+    Ok(())
 }
 
 fn check_port(caller: &dyn Permissions, state: &State, rule: &RuleKey) -> Result<(), Refusal> {
