@@ -236,3 +236,24 @@ async fn a_token_names_a_missing_policy_only_if_it_could_read_it() -> Result<()>
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_token_does_not_reach_a_protected_directory_by_another_path() -> Result<()> {
+    let context = Context::new();
+    let node = secured(&context).await?;
+    let shop = context.path("shop");
+    std::fs::create_dir_all(shop.join("releases/1"))?;
+    std::fs::create_dir_all(shop.join("preview"))?;
+    std::os::unix::fs::symlink("releases/1", shop.join("current"))?;
+    std::os::unix::fs::symlink("current", shop.join("alias"))?;
+
+    let to = |path: &str| format!("file:{}", shop.join(path).display());
+    node.route("shop.test:http", &json!({ "to": to("current"), "auth": { "basic": [ANN] } }).to_string()).await?;
+
+    let team = scoped(&node, "team", "com.roo.host:team.test:").await?;
+    for (path, status) in [("releases/1", 403), ("releases", 403), ("alias/missing", 403), ("preview", 200)] {
+        let (got, text) = write(&team, "team.test:http", &json!({ "to": to(path) })).await?;
+        ensure!(got == status, "{path}: {text}");
+    }
+    Ok(())
+}

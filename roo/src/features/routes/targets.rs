@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
 
 use roo_route::files::FileSource;
 use roo_route::policy::{ErrorPage, NamedPolicy, ServiceUrl, Settings};
@@ -15,6 +16,8 @@ pub(crate) struct Target {
     /// As the user wrote it.
     name: String,
     is_standby: bool,
+    /// Set if it is a directory of this node.
+    directory: Option<PathBuf>,
 }
 
 impl Target {
@@ -26,7 +29,7 @@ impl Target {
         let of_destination = |destination: &Destination| {
             let path = scripts.filter(|_| route.is_fastcgi()).unwrap_or(&destination.path);
             let id = format!("{}{}", if is_udp { "udp:" } else { "" }, id(destination, path));
-            Self { id, name: route.url_of(destination), is_standby: route.is_standby(destination) }
+            Self { id, name: route.url_of(destination), is_standby: route.is_standby(destination), directory: None }
         };
         route.destinations().map(of_destination).chain(route.file_source().map(Self::of_files)).collect()
     }
@@ -41,11 +44,37 @@ impl Target {
         let ErrorPage::Url(name) = &settings.error_pages.as_ref()?.page else { return None };
         let url: ServiceUrl = name.replace("{status}", "500").parse().ok()?;
         let path = url.path_and_query.split('?').next().unwrap_or_default();
-        Some(Self { id: id(&url.destination, path), name: name.clone(), is_standby: false })
+        Some(Self { id: id(&url.destination, path), name: name.clone(), is_standby: false, directory: None })
     }
 
     fn of_files(files: &FileSource) -> Self {
-        Self { id: id(&files.as_upstream, &files.as_upstream.path), name: files.to_string(), is_standby: false }
+        let directory = files.directory().map(Path::to_path_buf);
+        Self {
+            id: id(&files.as_upstream, &files.as_upstream.path),
+            name: files.to_string(),
+            is_standby: false,
+            directory,
+        }
+    }
+
+    /// The same without its path. For a directory, that contains all directories.
+    pub(super) fn root(&self) -> Self {
+        let id = format!("{}/", self.id.split('/').next().unwrap_or_default());
+        Self { id, name: String::new(), is_standby: false, directory: None }
+    }
+
+    /// Its directory without symbolic links, as far as the path exists on this node. This reads the disk.
+    pub(super) fn real_directory(&self) -> Option<PathBuf> {
+        let directory = self.directory.as_deref()?;
+        directory.ancestors().find_map(|parent| {
+            let rest = directory.strip_prefix(parent).ok()?;
+            Some(parent.canonicalize().ok()?.join(rest))
+        })
+    }
+
+    /// Whether its real directory contains the directory `real`, or is in it.
+    pub(super) fn overlaps_on_disk(&self, real: &Path) -> bool {
+        self.real_directory().is_some_and(|own| own.starts_with(real) || real.starts_with(&own))
     }
 
     /// Whether one has content of the other. Different applications may have the same standby, such as an apology page.

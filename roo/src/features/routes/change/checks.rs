@@ -163,19 +163,26 @@ fn targets(state: &State, route: &Route) -> Vec<Target> {
 }
 
 fn check_target(caller: &dyn Permissions, state: &State, target: &Target) -> Result<(), Refusal> {
-    let has_target = |policy: &NamedPolicy| Target::of_policy(policy).iter().any(|theirs| theirs.overlaps(target));
+    let real = target.real_directory();
+    let overlaps =
+        |theirs: &Target| theirs.overlaps(target) || real.as_deref().is_some_and(|real| theirs.overlaps_on_disk(real));
+
+    // Any other directory may be a link to this one, as `current` is to `releases/1`.
+    let root = target.root();
+    let searched = if real.is_some() { &root } else { target };
+    let has_target = |policy: &NamedPolicy| Target::of_policy(policy).iter().any(overlaps);
     let policies = state.policies.keys().filter(|name| state.policy(name).is_some_and(has_target));
-    let candidates = state.routes.with_target(target).chain(policies.flat_map(|name| state.users(name)));
+    let candidates = state.routes.with_target(searched).chain(policies.flat_map(|name| state.users(name)));
 
     let mut foreign = candidates.filter(|key| !caller.may_write(key));
-    match foreign.any(|key| protects(state, key, target)) {
+    match foreign.any(|key| protects(state, key, overlaps)) {
         true => Err(Refusal::PublishesProtected(target.to_string())),
         false => Ok(()),
     }
 }
 
-/// Whether the route under `key` leads to `target`, and admits only some visitors there.
-fn protects(state: &State, key: &Key, target: &Target) -> bool {
+/// Whether the route under `key` leads to a target that `overlaps`, and admits only some visitors there.
+fn protects(state: &State, key: &Key, overlaps: impl Fn(&Target) -> bool) -> bool {
     let Some(rule) = keys::rule_of(key.as_str()) else { return false };
     let Some((served, written)) = state.table.rule(&rule).zip(state.routes.get(key).and_then(Stored::route)) else {
         return false;
@@ -184,5 +191,5 @@ fn protects(state: &State, key: &Key, target: &Target) -> bool {
     // A closed route is served without its destinations.
     let is_closed = served.settings().closed.is_some();
     let is_private = if is_closed { written.may_be_protected_when_open() } else { state.table.is_private(&rule) };
-    is_private && Target::of_route(if is_closed { written } else { served }).iter().any(|own| own.overlaps(target))
+    is_private && Target::of_route(if is_closed { written } else { served }).iter().any(overlaps)
 }

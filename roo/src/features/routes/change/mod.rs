@@ -1,7 +1,7 @@
 //! The one planner for every write of routes and named policies.
 //!
 //! `PUT`, `DELETE`, a transaction, a rollback, a copy and an apply each build a [`Change`], and get its [`Plan`]. A dry run is a
-//! plan that is not written. Planning does no I/O.
+//! plan that is not written. Planning does no I/O, except that [`checks`] resolves the directories of a scoped token.
 //!
 //! | module | job |
 //! |---|---|
