@@ -26,7 +26,7 @@ impl Refusal {
         match self {
             Self::Level(_) => "finish the upgrade on all nodes",
             Self::Full { .. } => "delete keys, or raise --store-bytes on all nodes if they have the memory",
-            Self::Memory { .. } => "give all nodes more memory, or apply fewer routes",
+            Self::Memory { .. } => "give all nodes more memory, or apply the file in parts, without --prune",
         }
     }
 }

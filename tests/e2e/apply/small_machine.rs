@@ -18,7 +18,10 @@ async fn routes_that_would_not_fit_the_memory_are_refused_before_anything_is_sto
     let roo = Cli::new(&context, &node.api);
 
     roo.write("large.json", file_with(12_000))?;
-    contains(&roo.run("apply large.json", 1).await?, &["of memory for 12000 routes", "nothing was changed"])?;
+    contains(
+        &roo.run("apply large.json", 1).await?,
+        &["of memory for 12000 routes", "nothing was changed", "in parts"],
+    )?;
     ensure!(node.api.status().await?["routes"] == 0);
 
     roo.write("small.json", file_with(100))?;

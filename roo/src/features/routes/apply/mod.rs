@@ -27,6 +27,7 @@ use super::change::checks::Permissions;
 use super::change::effect::{self, Tense};
 use super::history::Author;
 use super::prepare::Refusal;
+use crate::config::machine;
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::input::quote;
 use crate::model::OK;
@@ -143,7 +144,7 @@ impl Applier {
         plans: &mut usize,
     ) -> Result<Option<Applied>, Error> {
         let name = set_name(request.name.as_deref())?;
-        memory::check(request, &self.routes.state()).map_err(Error::Full)?;
+        memory::check(request, &self.routes.state(), 0, machine::detect().memory).map_err(Error::Full)?;
         // Before the entries, so that it differs if another write changes a guard while they are read.
         let last = self.store.get(&keys::last_apply(), ReadLevel::Linearizable).await?;
         if let Some((key, revision)) = caller.precondition()

@@ -23,7 +23,8 @@ use self::ownership::Action;
 use self::warnings::EntryWarnings;
 use super::current::Current;
 use super::desired::{self, DesiredState};
-use super::{Caller, Error, diff};
+use super::{Caller, Error, diff, memory};
+use crate::config::machine;
 use crate::features::routes::State;
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::change::{self, Change, checks};
@@ -100,6 +101,8 @@ pub(super) fn plan(
 ) -> Result<Plan, Error> {
     let writer = caller.permissions().writer();
     let desired = DesiredState::parse_for(writer, request, Some(&|key| current.document(key)))?;
+    let changed = memory::changed_routes(request, &desired, &state);
+    memory::check(request, &state, changed, machine::detect().memory).map_err(Error::Full)?;
 
     let policies: Policies =
         current.policies.keys().filter_map(|name| Some((name.clone(), current.policy(name)?))).collect();
