@@ -89,6 +89,34 @@ fn opened_request(before: &RouteTable, after: &RouteTable) -> Option<String> {
     None
 }
 
+/// Whether a change of `compress` and `source` is reported on a host that has too many conditions to compare.
+fn reports_new_source(old: Option<&str>, new: Option<&str>) -> bool {
+    let key: RuleKey = "a.x.test:http".parse().unwrap();
+    let mut main = route(&json!({ "to": "http://app" }));
+    main.source = old.map(str::to_owned);
+    let mut before = RouteTable::default();
+    before.set_rule(&key, main);
+
+    let headers = Value::from_iter((0..16).map(|number| (format!("x-{number}"), true)));
+    let password = json!({ "basic": ["ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="] });
+    let guard = route(&json!({ "to": "http://app", "match": { "headers": headers }, "auth": password }));
+    before.set_rule(&"a.x.test:http/;1".parse::<RuleKey>().unwrap(), guard);
+
+    let mut main = route(&json!({ "to": "http://app", "compress": true }));
+    main.source = new.map(str::to_owned);
+    let mut after = before.clone();
+    after.set_rule(&key, main);
+    !before.compare(&after, &drops_login).admissions.is_empty()
+}
+
+#[test]
+fn a_new_source_counts_only_if_the_route_may_inherit_less() {
+    assert!(!reports_new_source(Some("apply:shop"), None));
+    assert!(!reports_new_source(None, Some("apply:shop")));
+    assert!(!reports_new_source(Some("apply:nginx"), None));
+    assert!(reports_new_source(None, Some("apply:nginx")));
+}
+
 proptest! {
     #[test]
     fn no_opening_is_missed(rules in proptest::collection::vec(rule(), 1..6), (key, document) in rule(), is_removal: bool) {

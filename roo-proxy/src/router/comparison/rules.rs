@@ -14,6 +14,10 @@ use crate::router::{Entry, HostRoutes, RouteTable};
 /// With more changed rules, finding the rules that overlap with them takes longer than asking about all.
 const NARROWED_MAX: usize = 64;
 
+/// The values of `source` that [`inheritance`](crate::router::inheritance) treats differently.
+const TRAEFIK_FILE: &str = "apply:traefik";
+const IMPORTS: [&str; 3] = ["apply:nginx", "apply:caddy", TRAEFIK_FILE];
+
 /// The rules that may take part in the requests for one name, before and after a change.
 pub(super) struct HostRules<'a> {
     before: BTreeMap<&'a RuleKey, &'a Entry>,
@@ -125,10 +129,19 @@ fn has_same_role(old: &Route, new: &Route) -> bool {
     let [own, theirs] = [old, new].map(Route::access);
     let inherits_alike = own.fields().eq(theirs.fields())
         && own.is_public() == theirs.is_public()
-        && (*old.no_inherit, *old.translated, &old.source) == (*new.no_inherit, *new.translated, &new.source)
+        && (*old.no_inherit, *old.translated) == (*new.no_inherit, *new.translated)
+        && source_keeps_inheritance(old, new)
         && old.upstreams().next().is_some() == new.upstreams().next().is_some();
 
     is_in_same_place && has_same_share && inherits_alike && super::serves(old) == super::serves(new)
+}
+
+/// A `PUT` drops a route's `source`, and an apply sets it. That loses no inherited protection, with two exceptions: a route
+/// from labels or an import inherits less than others, and a router of Traefik's file passes its protection to other routes.
+fn source_keeps_inheritance(old: &Route, new: &Route) -> bool {
+    let [before, after] = [old, new].map(|route| route.source.as_deref().unwrap_or_default());
+    let inherits_less = roo_route::is_from_labels(after) || IMPORTS.contains(&after);
+    before == after || !inherits_less && before != TRAEFIK_FILE
 }
 
 impl RouteTable {
