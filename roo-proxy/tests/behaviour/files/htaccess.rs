@@ -136,3 +136,19 @@ async fn a_condition_that_roo_cannot_test_never_grants() {
         assert_eq!(server.get(path, &[]).await.status, 404, "{path}");
     }
 }
+
+#[tokio::test]
+async fn another_spelling_of_the_host_avoids_no_restriction() {
+    let server = Server::start(&[
+        ("a/.htaccess", b"<If \"%{HTTP_HOST} == 'shop.test'\">\nRequire all denied\n</If>"),
+        ("a/a.txt", b"a"),
+        ("b/b.txt", b"b"),
+    ]);
+    server.route(&server.on_disk());
+    for host in ["shop.test", "SHOP.test", "shop.test:80"] {
+        for (path, expected) in [("/a/a.txt", 404), ("/b/b.txt", 200)] {
+            let response = raw(server.bench.http, &format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n")).await;
+            assert_eq!(status(&response), expected, "{host}{path}");
+        }
+    }
+}

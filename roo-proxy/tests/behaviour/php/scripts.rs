@@ -226,6 +226,18 @@ async fn a_script_names_a_download_whose_directory_neither_serves_files_nor_runs
 }
 
 #[tokio::test]
+async fn an_index_script_that_htaccess_denies_runs_for_no_path() {
+    let php = Php::start(&["index.php"]);
+    php.write(".htaccess", "Require ip 192.0.2.1");
+    php.expect(&[
+        ("GET /", "404 file-not-found"),
+        ("GET /admin/users", "404 file-not-found"),
+        ("POST /admin/users", "404 file-not-found"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn a_directory_that_htaccess_denies_is_not_served() {
     let php = Php::start(&["index.php", "vendor/tool.php", "vendor/index.php"]);
     for (path, content) in [

@@ -1,6 +1,6 @@
 //! Turns the directives of a file into its sections. Every function returns `None` for an invalid access directive.
 
-use super::condition::{Assignment, Condition, Patterns};
+use super::condition::{Assignment, Condition, Patterns, Subject};
 use super::syntax::{Directive, words};
 use super::{HostRules, Htaccess, Merging, Requirement, Section, Stage, expression, server};
 
@@ -73,7 +73,7 @@ impl Builder {
                         hosts.add(directive)?;
                     }
                 }
-                "setenvif" | "setenvifnocase" => self.assign(directive),
+                "setenvif" | "setenvifnocase" | "setenvifexpr" => self.assign(directive, place),
                 _ => requirements.extend(self.container(directive, place)?),
             }
         }
@@ -161,14 +161,37 @@ impl Builder {
         })
     }
 
-    fn assign(&mut self, directive: &Directive) {
+    /// The condition of `SetEnvIf`. Its attribute is a property of the request, a header, or an earlier variable.
+    fn attribute_test(&mut self, attribute: &str, pattern: &str, ignores_case: bool) -> Condition {
+        let attribute = attribute.to_lowercase();
+        let subject = match attribute.as_str() {
+            "request_uri" => Subject::Path,
+            "request_method" => Subject::Method,
+            "remote_addr" | "remote_host" | "request_protocol" => Subject::Unnamed,
+            "server_addr" => Subject::Unknown,
+            header => Subject::of_header(header),
+        };
+
+        let condition = self.patterns.test(subject, pattern, ignores_case);
+        let mut earlier = self.assignments.iter().take(SECTIONS_MAX);
+        let is_variable = subject == Subject::Absent && earlier.any(|assignment| assignment.variable == attribute);
+        if is_variable { condition.unless_set(&attribute) } else { condition }
+    }
+
+    fn assign(&mut self, directive: &Directive, place: Place) {
         let words = directive.words();
-        let [attribute, pattern, variables @ ..] = &words[..] else { return };
-        if !attribute.eq_ignore_ascii_case("Request_URI") {
+        let (own, variables) = match (directive.name.as_str(), &words[..]) {
+            ("setenvifexpr", [text, variables @ ..]) => (expression::condition(text, &mut self.patterns), variables),
+            (name, [attribute, pattern, variables @ ..]) => {
+                (self.attribute_test(attribute, pattern, name == "setenvifnocase"), variables)
+            }
+            _ => return,
+        };
+        if matches!(own, Condition::Known(false)) {
             return;
         }
 
-        let condition = self.patterns.path(pattern, directive.name == "setenvifnocase");
+        let condition = self.sections[place.section].condition.and(own);
         for written in variables {
             let variable = written.trim_start_matches('!').split('=').next().unwrap_or_default().to_lowercase();
             let is_set = !written.starts_with('!');

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use fancy_regex::{Regex, RegexBuilder};
 
+use super::Visit;
+
 /// Each worker compiles the patterns of a file, and tests them for each request.
 const PATTERNS_MAX: usize = 256;
 const PATTERN_BYTES_MAX: usize = 256 << 10;
@@ -16,8 +18,7 @@ pub(super) enum Condition {
     /// The file has this name.
     Name(String),
     NameMatches(Arc<Regex>),
-    /// The path has its first slash.
-    PathMatches(Arc<Regex>),
+    Matches(Subject, Arc<Regex>),
     /// An [`Assignment`] has set this variable, whose name is in lower case.
     Variable(String),
     Not(Box<Condition>),
@@ -25,7 +26,37 @@ pub(super) enum Condition {
     Any(Arc<[Condition]>),
 }
 
-/// `SetEnvIf Request_URI`. What other attributes set, such as `User-Agent`, is not set for a stranger.
+/// What a directive tests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// With its first slash.
+    Path,
+    /// The `Host` header. It matches with or without its port, so that adding a port avoids no restriction.
+    Host,
+    /// The host without its port.
+    ServerName,
+    /// Such as `GET /a?b HTTP/1.1`.
+    RequestLine,
+    Method,
+    /// What a stranger does not send, such as `Referer`. It is the empty text.
+    Absent,
+    /// What a stranger has and no file names, such as the address. It matches nothing.
+    Unnamed,
+    Unknown,
+}
+
+impl Subject {
+    /// `name` is in lower case.
+    pub(super) fn of_header(name: &str) -> Subject {
+        match name {
+            "host" => Subject::Host,
+            "user-agent" | "accept" | "accept-encoding" | "accept-language" | "connection" => Subject::Unnamed,
+            _ => Subject::Absent,
+        }
+    }
+}
+
+/// A variable that `SetEnvIf` or `SetEnvIfExpr` sets or removes.
 pub(super) struct Assignment {
     pub(super) condition: Condition,
     /// In lower case.
@@ -36,13 +67,18 @@ pub(super) struct Assignment {
 pub(super) struct Request<'a> {
     /// Without the first slash.
     path: &'a str,
+    visit: Visit<'a>,
     /// The last entry of a variable counts.
     variables: Vec<(&'a str, Option<bool>)>,
 }
 
 impl<'a> Request<'a> {
-    pub(super) fn new(path: &'a str, assignments: impl Iterator<Item = &'a Assignment>) -> Request<'a> {
-        let mut request = Request { path, variables: Vec::new() };
+    pub(super) fn new(
+        path: &'a str,
+        visit: Visit<'a>,
+        assignments: impl Iterator<Item = &'a Assignment>,
+    ) -> Request<'a> {
+        let mut request = Request { path, visit, variables: Vec::new() };
         for assignment in assignments {
             let applies = assignment.condition.holds(&request);
             if applies != Some(false) {
@@ -55,6 +91,36 @@ impl<'a> Request<'a> {
     fn name(&self) -> &str {
         self.path.rsplit('/').next().unwrap_or_default()
     }
+
+    fn matches(&self, subject: Subject, pattern: &Regex) -> Option<bool> {
+        let is_match = |text: &str| pattern.is_match(text).ok();
+        match subject {
+            Subject::Path => is_match(&["/", self.path].concat()),
+            Subject::Host => match self.host()? {
+                (name, Some(port)) => Some(is_match(&name)? || is_match(&format!("{name}:{port}"))?),
+                (name, None) => is_match(&name),
+            },
+            Subject::ServerName => is_match(&self.host()?.0),
+            Subject::RequestLine => match self.visit.target {
+                Some(target) => is_match(&format!("GET {target} HTTP/1.1")),
+                None => is_match(&format!("GET /{} HTTP/1.1", self.path)),
+            },
+            Subject::Method => is_match("GET"),
+            Subject::Absent => is_match(""),
+            Subject::Unnamed => Some(false),
+            Subject::Unknown => None,
+        }
+    }
+
+    /// The name in lower case and without a final dot, and the port.
+    fn host(&self) -> Option<(String, Option<&'a str>)> {
+        let host = std::str::from_utf8(self.visit.host?).ok()?;
+        let (name, port) = match host.rsplit_once(':') {
+            Some((name, port)) if !host.ends_with(']') => (name, Some(port)),
+            _ => (host, None),
+        };
+        Some((name.trim_end_matches('.').to_ascii_lowercase(), port))
+    }
 }
 
 impl Condition {
@@ -64,7 +130,7 @@ impl Condition {
             Condition::Unknown => None,
             Condition::Name(name) => Some(name == request.name()),
             Condition::NameMatches(pattern) => pattern.is_match(request.name()).ok(),
-            Condition::PathMatches(pattern) => pattern.is_match(["/", request.path].concat().as_str()).ok(),
+            Condition::Matches(subject, pattern) => request.matches(*subject, pattern),
             Condition::Variable(name) => {
                 request.variables.iter().rfind(|(own, _)| own == name).map_or(Some(false), |(_, is_set)| *is_set)
             }
@@ -80,6 +146,13 @@ impl Condition {
 
     pub(super) fn and(&self, other: Condition) -> Condition {
         Condition::All([self.clone(), other].into())
+    }
+
+    /// For a test of a variable's value, which Roo does not keep: `self` if the variable is not set, and otherwise unknown.
+    pub(super) fn unless_set(self, variable: &str) -> Condition {
+        let is_set = Condition::Variable(variable.to_lowercase());
+        let if_set = is_set.and(Condition::Unknown);
+        Condition::Any([if_set, is_set.negated_if(true).and(self)].into())
     }
 }
 
@@ -132,8 +205,13 @@ impl Patterns {
         self.name(&(pattern + "$"))
     }
 
-    pub(super) fn path(&mut self, pattern: &str, ignores_case: bool) -> Condition {
-        self.compile(pattern, ignores_case).map_or(Condition::Unknown, Condition::PathMatches)
+    pub(super) fn test(&mut self, subject: Subject, pattern: &str, ignores_case: bool) -> Condition {
+        match subject {
+            // Lists of browsers and referrers have thousands of patterns, so these are not kept or counted.
+            Subject::Unnamed => Condition::Known(false),
+            Subject::Absent => Condition::Known(matches_empty_text(pattern)),
+            _ => self.compile(pattern, ignores_case).map_or(Condition::Unknown, |it| Condition::Matches(subject, it)),
+        }
     }
 
     fn compile(&mut self, pattern: &str, ignores_case: bool) -> Option<Arc<Regex>> {
@@ -141,9 +219,22 @@ impl Patterns {
         if self.count > PATTERNS_MAX {
             return None;
         }
-
-        let mut builder = RegexBuilder::new(pattern);
-        builder.case_insensitive(ignores_case).delegate_size_limit(PATTERN_BYTES_MAX).backtrack_limit(BACKTRACKS_MAX);
-        builder.build().ok().map(Arc::new)
+        regex_of(pattern, ignores_case).map(Arc::new)
     }
+}
+
+fn regex_of(pattern: &str, ignores_case: bool) -> Option<Regex> {
+    let mut builder = RegexBuilder::new(pattern);
+    builder.case_insensitive(ignores_case).delegate_size_limit(PATTERN_BYTES_MAX).backtrack_limit(BACKTRACKS_MAX);
+    builder.build().ok()
+}
+
+/// A pattern that cannot be compiled, such as a very long list of referrers, does not name a stranger.
+fn matches_empty_text(pattern: &str) -> bool {
+    // Most patterns start with a word, and need not be compiled.
+    let start = pattern.trim_start_matches('^').as_bytes().get(..2);
+    if start.is_some_and(|start| start.iter().all(u8::is_ascii_alphanumeric)) && !pattern.contains('|') {
+        return false;
+    }
+    regex_of(pattern, false).is_some_and(|regex| regex.is_match("").unwrap_or(false))
 }

@@ -1,29 +1,19 @@
-//! The expressions of `<If>` and `Require expr`, as far as they test the client or the path. All others are unknown.
+//! The expressions of `<If>` and `Require expr`, as far as they test the request. All others are unknown.
 
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 
-use super::condition::{Condition, Patterns};
+use super::condition::{Condition, Patterns, Subject};
 
 /// A longer expression is unknown, which bounds the recursion.
 const OPERATORS_MAX: usize = 64;
 
-/// The variables in which a file may name clients. A stranger has none of the named values.
-const CLIENT_VARIABLES: [&str; 7] = [
-    "REMOTE_ADDR",
-    "REMOTE_HOST",
-    "CONN_REMOTE_ADDR",
-    "HTTP_USER_AGENT",
-    "HTTP_REFERER",
-    "HTTP_COOKIE",
-    "QUERY_STRING",
-];
-
 /// A test of one variable or of the address, at the start of a text.
 static COMPARISON: LazyLock<Regex> = LazyLock::new(|| {
-    let subject = r"-R|%\{(?<variable>[A-Za-z_:-]+)\} *(?<operator>[=!][=~]|-?(?:in|eq|ne)|-(?:ip|str|strc|fn)match)";
-    let text = r#"'(?<single>[^']*)'|"(?<double>[^"]*)"|\{[^}]*\}"#;
+    let variable = r"%\{(?<variable>[A-Za-z0-9_:-]+)\}|(?:req)?env\('(?<environment>[^']*)'\)";
+    let subject = format!("-R|(?:{variable}) *(?<operator>[=!][=~]|-?(?:in|eq|ne)|-(?:ip|str|strc|fn)match)");
+    let text = r#"'(?<single>[^']*)'|"(?<double>[^"]*)"|\{(?<list>[^}]*)\}"#;
     let pattern = r"(?:m?/(?<slashed>(?:[^/\\]|\\.)*)/|m#(?<hashed>[^#]*)#)(?<flag>i?)";
     Regex::new(&format!("^(?:{subject}) *(?:{text}|{pattern})")).expect("a valid expression")
 });
@@ -75,22 +65,19 @@ impl Parser<'_> {
 
         let part = |name| found.name(name).map(|part| part.as_str());
         let operator = part("operator").unwrap_or_default();
-        let variable = part("variable").unwrap_or("REMOTE_ADDR").to_ascii_uppercase();
-        let text = part("single").or(part("double"));
-        let pattern = part("slashed").or(part("hashed"));
+        let variable = part("variable").unwrap_or("remote_addr").to_ascii_lowercase();
+        let environment = part("environment").or(variable.strip_prefix("env:"));
+        let subject = if environment.is_some() { Subject::Absent } else { subject_of(&variable) };
+        let ignores_case = part("flag") == Some("i") || operator == "-strcmatch";
 
-        let is_equality = matches!(operator, "==" | "!=");
-        let matches = match (variable.as_str(), text, pattern) {
-            ("REQUEST_URI", _, Some(pattern)) => self.patterns.path(pattern, part("flag") == Some("i")),
-            ("REQUEST_URI", Some(path), _) if is_equality => {
-                self.patterns.path(&format!("^{}$", regex::escape(path)), false)
-            }
-            ("REQUEST_METHOD", ..) if !operator.ends_with("match") => Condition::Known(found[0].contains("GET")),
-            // A stranger has an address and a browser, and may lack the rest.
-            ("HTTP_REFERER" | "HTTP_COOKIE" | "QUERY_STRING", Some(""), _) => Condition::Unknown,
-            (name, ..) if CLIENT_VARIABLES.contains(&name) || name.starts_with("HTTP:") => Condition::Known(false),
-            _ => Condition::Unknown,
+        let mut matches = match (subject, pattern_of(&found, operator)) {
+            (_, Some(pattern)) => self.patterns.test(subject, &pattern, ignores_case),
+            (Subject::Absent | Subject::Unnamed, None) => Condition::Known(false),
+            (_, None) => Condition::Unknown,
         };
+        if let Some(name) = environment {
+            matches = matches.unless_set(name);
+        }
         Some(matches.negated_if(operator.starts_with('!') || operator.ends_with("ne")))
     }
 
@@ -98,4 +85,41 @@ impl Parser<'_> {
         self.rest = self.rest.trim_start();
         self.rest.strip_prefix(token).inspect(|rest| self.rest = rest).is_some()
     }
+}
+
+/// `variable` is in lower case.
+fn subject_of(variable: &str) -> Subject {
+    match variable {
+        "request_uri" => Subject::Path,
+        "http_host" => Subject::Host,
+        "server_name" => Subject::ServerName,
+        "the_request" => Subject::RequestLine,
+        "request_method" => Subject::Method,
+        "http_referer" | "http_cookie" | "query_string" => Subject::Absent,
+        "remote_addr" | "remote_host" | "conn_remote_addr" | "http_user_agent" => Subject::Unnamed,
+        _ => variable.strip_prefix("http:").map_or(Subject::Unknown, Subject::of_header),
+    }
+}
+
+/// The right side of a [`COMPARISON`] as a regular expression. `None` for a form that Roo does not know.
+fn pattern_of(found: &Captures<'_>, operator: &str) -> Option<String> {
+    let part = |name| found.name(name).map(|part| part.as_str());
+    if let Some(pattern) = part("slashed").or(part("hashed")) {
+        return Some(pattern.to_owned());
+    }
+
+    // Apache replaces the variables in a text.
+    let text = part("single").or(part("double")).or(part("list")).filter(|text| !text.contains("%{"))?;
+    let pattern = match operator {
+        "==" | "!=" => regex::escape(text),
+        "in" | "-in" => {
+            let items = text.split(',').map(|item| regex::escape(item.trim().trim_matches(['\'', '"'])));
+            Vec::from_iter(items).join("|")
+        }
+        "-strmatch" | "-strcmatch" if !text.contains(['[', '\\']) => {
+            regex::escape(text).replace(r"\*", ".*").replace(r"\?", ".")
+        }
+        _ => return None,
+    };
+    Some(format!("^(?:{pattern})$"))
 }

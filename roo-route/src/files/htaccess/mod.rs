@@ -1,6 +1,7 @@
 //! Whether Apache 2.4 would send a file to a *stranger*, by the `.htaccess` files above it.
 //!
-//! A stranger sends `GET` without a login, from an address and with a browser that no file names. Only the access directives
+//! A stranger sends `GET` without a login, from an address and with a browser that no file names, and sends no optional
+//! header such as `Referer`. The host and the target are those of the [`Visit`]. Only the access directives
 //! count: `Require`, `AuthMerging`, `Order`, `Allow`, `Deny` and `Satisfy`, with the sections around them. A condition that Roo
 //! cannot evaluate may deny, but never grants.
 //!
@@ -29,6 +30,15 @@ pub struct Htaccess {
     assignments: Vec<Assignment>,
     /// If not, Apache would answer 500 for the whole directory.
     is_understood: bool,
+}
+
+/// What is known about the request for a file. `roo site publish` knows neither part.
+#[derive(Clone, Copy, Default)]
+pub struct Visit<'a> {
+    /// As the client sent it. Without it, a test of the host is unknown.
+    pub host: Option<&'a [u8]>,
+    /// The path and query, as the client sent them. Without them, the client asks for the file's own path.
+    pub target: Option<&'a str>,
 }
 
 /// Why a stranger does not get a file.
@@ -121,7 +131,7 @@ impl Htaccess {
 
 /// Judges the file at `path`, which has no first slash. That of a directory is empty or ends with a slash. `files` are those of
 /// the directories on the path, from the top.
-pub fn denial<T: Borrow<Htaccess>>(files: &[T], path: &str) -> Option<Denial> {
+pub fn denial<T: Borrow<Htaccess>>(files: &[T], path: &str, visit: Visit<'_>) -> Option<Denial> {
     if files.is_empty() {
         return None;
     }
@@ -130,7 +140,7 @@ pub fn denial<T: Borrow<Htaccess>>(files: &[T], path: &str) -> Option<Denial> {
     }
 
     let assignments = files.iter().flat_map(|file| &file.borrow().assignments);
-    let request = Request::new(path, assignments);
+    let request = Request::new(path, visit, assignments);
     let mut access = Access { is_host_allowed: true, is_either_sufficient: false, verdict: Verdict::Granted };
     let mut may_be_denied = false;
 

@@ -1,7 +1,7 @@
 //! Splits an `.htaccess` file into sections and directives, and leaves out those that have nothing to do with access.
 
-const DIRECTIVES: [&str; 8] =
-    ["require", "authmerging", "order", "allow", "deny", "satisfy", "setenvif", "setenvifnocase"];
+const DIRECTIVES: [&str; 9] =
+    ["require", "authmerging", "order", "allow", "deny", "satisfy", "setenvif", "setenvifnocase", "setenvifexpr"];
 
 const DEPTH_MAX: usize = 32;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use roo_route::files::htaccess::denial;
+use roo_route::files::htaccess::{Visit, denial};
 use roo_route::files::withheld::{Candidate, Withheld};
 
 use super::body::Body;
@@ -31,7 +31,7 @@ impl Search<'_> {
     pub(super) async fn listing(&self, source: Source<'_>, directory: &str) -> Result<FileLookup, DiskError> {
         let Some(mut entries) = source.list(self.shared, directory).await? else { return Ok(FileLookup::NoFile) };
         let htaccess_files = self.htaccess_files(directory).await?;
-        if let Some(denial) = denial(&htaccess_files, directory) {
+        if let Some(denial) = denial(&htaccess_files, directory, self.visit()) {
             return Ok(FileLookup::Withheld(Withheld::Htaccess(denial)));
         }
         entries.sort_unstable_by(|a, b| (!a.name.ends_with('/'), &a.name).cmp(&(!b.name.ends_with('/'), &b.name)));
@@ -47,6 +47,7 @@ impl Search<'_> {
             push_row(&mut page, "../", 0);
         }
 
+        let entry_visit = Visit { target: None, ..self.visit() };
         let has_guards = self.has_guards();
         let mut path = directory.to_owned();
         for (place, ListedEntry { name, size, link }) in entries.iter().take(ENTRIES_MAX).enumerate() {
@@ -58,8 +59,12 @@ impl Search<'_> {
                     .is_some();
 
             let real_path = link.as_ref().map(|link| link.names.as_str());
-            let entry =
-                Candidate { path: &path, real_path, starts_as_php: false, denial: denial(&htaccess_files, &path) };
+            let entry = Candidate {
+                path: &path,
+                real_path,
+                starts_as_php: false,
+                denial: denial(&htaccess_files, &path, entry_visit),
+            };
             if !is_guarded && entry.withheld(&self.files.types).is_none() {
                 push_row(&mut page, name, *size);
             }

@@ -104,13 +104,9 @@ impl Scripts {
     async fn exists(&self, search: &Search<'_>, role: Role, file: &str) -> Result<bool> {
         let index = &self.application.index;
         if search.kind(file).await? == Kind::File {
-            // The route names a fixed script on purpose.
-            if role == Role::Fixed {
-                return Ok(true);
-            }
             let files =
                 search.htaccess_files(file).await.map_err(|error| search.files.refusal(search.entry, &error))?;
-            let Some(denial) = denial(&files, file) else { return Ok(true) };
+            let Some(denial) = denial(&files, file, search.visit()) else { return Ok(true) };
             return search.withhold(role, file, Withheld::Htaccess(denial)).map(|()| false);
         }
         if search.files.disk.is_none() && file == index {

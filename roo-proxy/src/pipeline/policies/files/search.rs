@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
 use http::header::ACCEPT;
-use roo_route::files::htaccess::{Htaccess, denial};
+use roo_route::files::htaccess::{Htaccess, Visit, denial};
 use roo_route::files::path::{is_script_source, requested};
 use roo_route::files::withheld::{Candidate, Withheld};
 
@@ -187,12 +187,19 @@ impl<'a> Search<'a> {
             path,
             real_path: file.link.as_ref().map(|link| link.names.as_str()),
             starts_as_php: file.starts_as_php,
-            denial: denial(&self.htaccess_files(path).await?, path),
+            denial: denial(&self.htaccess_files(path).await?, path, self.visit()),
         };
         Ok(match candidate.withheld(&self.files.types) {
             Some(reason) => FileLookup::Withheld(reason),
             None => FileLookup::Found(file),
         })
+    }
+
+    /// What an `.htaccess` file may test, besides the path of a file.
+    pub(super) fn visit(&self) -> Visit<'a> {
+        let request = self.request;
+        let host = request.authority.map(str::as_bytes).or_else(|| request.fields.host().ok().flatten());
+        Visit { host, target: Some(&*request.path) }
     }
 
     /// A published site has none, since `roo site publish` leaves out what they deny.
@@ -221,7 +228,7 @@ impl<'a> Search<'a> {
         Some(rule)
     }
 
-    /// The file that `found` lacks, with the reason. The route's index script runs even if a request for it is denied.
+    /// The file that `found` lacks, with the reason. A script that runs is not lacking, although it is not sent.
     pub(super) fn withheld_from(&self, found: &Result<Found<'_>, &Refusal>) -> Option<&(String, Withheld)> {
         self.withheld.get().filter(|(path, _)| !matches!(found, Ok(Found::Script(run)) if run.script.file == *path))
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use roo_route::files::MediaTypes;
-use roo_route::files::htaccess::{self, Htaccess};
+use roo_route::files::htaccess::{self, Htaccess, Visit};
 use roo_route::files::withheld::{Candidate, Withheld, starts_as_php};
 use roo_util::text::decode_lossy;
 
@@ -101,8 +101,8 @@ impl Selection {
         let files = Vec::from_iter(directories.filter_map(|directory| self.htaccess_files.get(directory)));
 
         let real_path = Some(*real_path).filter(|real_path| real_path != path);
-        let candidate =
-            Candidate { path, real_path, starts_as_php: starts_as_php(start), denial: htaccess::denial(&files, path) };
+        let denial = htaccess::denial(&files, path, Visit::default());
+        let candidate = Candidate { path, real_path, starts_as_php: starts_as_php(start), denial };
         candidate.withheld(&MediaTypes::default())
     }
 
