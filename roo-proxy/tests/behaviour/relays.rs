@@ -223,5 +223,6 @@ async fn explain_names_the_opt_out_for_a_proxy_that_is_not_trusted() {
         bench.control.set_routes(table(&[], &[("a.test:http", respond(200, fields))]));
         let explained = json!(bench.control.explain(&request).await).to_string();
         assert!(explained.contains("add it to --trusted-proxies"), "{explained}");
+        assert!(!explained.contains(&format!("{NEIGHBOUR} is not in {RANGE} and gets 403")), "{explained}");
     }
 }

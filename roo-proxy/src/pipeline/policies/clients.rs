@@ -48,6 +48,9 @@ impl Policy for ClientLists {
             let effect = match client.map(|client| client.ip) {
                 _ if allow.is_empty() => "the list is empty, so all clients get 403".to_owned(),
                 None => format!("clients outside {} get 403", listed(allow)),
+                Some(client) if is_denied && allow.iter().any(|network| network.contains(&client)) => {
+                    format!("{client} is in {}, but stands for another client and gets 403", listed(allow))
+                }
                 Some(client) if is_denied => format!("{client} is not in {} and gets 403", listed(allow)),
                 Some(client) => format!("{client} is listed and passes"),
             };
