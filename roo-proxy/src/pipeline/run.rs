@@ -64,7 +64,7 @@ impl<'a> PolicyRun<'a> {
             client.worker.shared.admission.relays.record_visitor();
         }
 
-        let removals = policies::auth::identity::known_removals(&client.worker.shared, entry, request);
+        let removals = policies::auth::identity::known_removals(client, entry, request);
         let chain: &[Box<dyn Policy>] = match policies::of(entry, &client.worker.shared.config) {
             Some(chain) => chain,
             None if removals.is_some() || wake::is_scaled(&client.worker, entry) => &[],

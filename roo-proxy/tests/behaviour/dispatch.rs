@@ -68,6 +68,18 @@ async fn the_first_segment_names_the_service_and_is_removed() {
 }
 
 #[tokio::test]
+async fn a_service_passes_its_user_on_although_a_route_has_a_login_service() {
+    let ((bench, dispatch), shop) = (start(), Upstream::echo("shop").await);
+    register(&bench.control, &[("shop", shop.address)]);
+    let login = serde_json::json!({"to": shop.url(), "auth": {"forward": "http://127.0.0.1:9"}});
+    bench.only_routes(&[("app.test:https", login.to_string())]);
+
+    let request = "GET /shop/ HTTP/1.1\r\nHost: localhost\r\nRemote-User: ann\r\nConnection: close\r\n\r\n";
+    let response = raw(dispatch, request).await;
+    assert!(response.contains(r#""remote-user":"ann""#), "{response}");
+}
+
+#[tokio::test]
 async fn a_service_whose_agent_has_stopped_is_awaited_and_then_unknown() {
     let shop = Upstream::echo("shop").await;
     let (bench, dispatch) = start_with(SOON);

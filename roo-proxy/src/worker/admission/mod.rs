@@ -60,7 +60,8 @@ impl Admission {
             tracing::warn!(
                 %peer,
                 "--dispatch refuses public addresses, also in X-Forwarded-For, and Docker's relays, because it bypasses the \
-                 logins of routes; to serve this client, give the service a route, or run an agent beside the client"
+                 logins of routes; to serve this client, give the service a route; if Roo runs in a container and the client on \
+                 its host, give the container the host's network (--network host) instead of publishing the port"
             );
         }
         is_admitted

@@ -13,6 +13,7 @@ use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::policies::{Decision, Policy};
 use crate::router::Entry;
 use crate::router::identity::{KNOWN_HEADERS, sets};
+use crate::worker::client::Client;
 use crate::worker::shared::Shared;
 
 const OPT_OUT: &str = "to pass such a header on from a login proxy in front of Roo, set it to {header.NAME}";
@@ -45,11 +46,13 @@ impl Policy for RemoveIdentity {
 /// `None` if there is nothing to remove.
 #[inline(always)]
 pub(in crate::pipeline) fn known_removals(
-    shared: &Shared,
+    client: &Client,
     entry: &Entry,
     request: &Request<'_>,
 ) -> Option<HeaderEdits> {
-    shared.has_login_service.load(Ordering::Relaxed).then(|| removals(entry, request)).flatten()
+    // The callers of dispatch are services, which may pass their user on.
+    let applies = client.worker.shared.has_login_service.load(Ordering::Relaxed) && !client.is_dispatch();
+    applies.then(|| removals(entry, request)).flatten()
 }
 
 #[inline(never)]
@@ -94,7 +97,6 @@ fn sent_names(entry: &Entry, request: &Request<'_>) -> Vec<HeaderName> {
     known.filter_map(|name| removable(entry, name)).collect()
 }
 
-/// Dispatch has no rules. Its callers are services, which may pass their user on.
 fn removable(entry: &Entry, name: &'static str) -> Option<HeaderName> {
-    Some(HeaderName::from_static(name)).filter(|name| entry.key.is_some() && !sets(&entry.route, name))
+    Some(HeaderName::from_static(name)).filter(|name| !sets(&entry.route, name))
 }
