@@ -150,6 +150,15 @@ impl UpstreamGuards {
         self.entrances.contains_key(&entry.origin)
     }
 
+    /// The places of the restricted choices whose area is a whole destination of `entry`, one for each destination.
+    pub(super) fn owners_of_destinations(&self, entry: &Entry) -> impl Iterator<Item = usize> {
+        entry.route.upstreams().filter_map(|destination| {
+            let areas =
+                self.by_upstream.get(&upstream_id(destination))?.by_path.get(&joined(&destination.path, "/"))?;
+            Some(self.areas[*areas.unconditional.first()?].owner.place)
+        })
+    }
+
     /// The place of the first choice whose area the request enters, and that `counts` or `inherits` a restriction there.
     pub(super) fn entered(
         &self,

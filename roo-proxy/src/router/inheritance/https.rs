@@ -84,7 +84,10 @@ impl Index {
 
 impl<'a> HttpRequest<'a> {
     fn judge(&self, facts: &MatchInput<'_>) -> Option<OnlyHttps<'a>> {
-        self.by_requested_path(facts).or_else(|| self.by_changed_path(facts)).or_else(|| self.as_stranger(facts))
+        self.by_requested_path(facts)
+            .or_else(|| self.by_changed_path(facts))
+            .or_else(|| self.by_application(facts))
+            .or_else(|| self.as_stranger(facts))
     }
 
     fn by_requested_path(&self, facts: &MatchInput<'_>) -> Option<OnlyHttps<'a>> {
@@ -128,6 +131,30 @@ impl<'a> HttpRequest<'a> {
         self.https.choices[serving].shares_backend_with(self.choice).then(|| self.by_requested_path(&facts))?
     }
 
+    /// HTTPS may give the request to another application, or to none. Then the rule that leads to this application counts:
+    /// `/` for a public `/hooks` of another service, or an `/app` that strips its prefix.
+    fn by_application(&self, facts: &MatchInput<'_>) -> Option<OnlyHttps<'a>> {
+        let is_same = |choice: &Choice| choice.serves() && choice.shares_backend_with(self.choice);
+        if self.https.find_where(facts, Choice::serves).is_some_and(|first| is_same(&self.https.choices[first])) {
+            return None;
+        }
+
+        if let Some(place) = self.https.find_where(facts, is_same) {
+            return self.by_protection(self.version_at(place, facts), facts);
+        }
+
+        // An HTTP rule with a path of its own publishes the application there on purpose.
+        let owners = self.https.upstream_guards.owners_of_destinations(self.entry);
+        owners
+            .filter(|_| self.choice.prefix.is_root())
+            .find_map(|place| self.by_protection(&self.https.choices[place], facts))
+    }
+
+    /// What the HTTPS choice at `place` asks of the request, if no refusal takes it.
+    fn version_at(&self, place: usize, facts: &MatchInput<'_>) -> &'a Choice {
+        self.https.without_refusals(place, facts).version(|exceptions| facts.is_excepted_by(exceptions))
+    }
+
     /// A client on the LAN may pass over HTTPS only because of its address, by an exception or by a rule of its own.
     fn as_stranger(&self, facts: &MatchInput<'_>) -> Option<OnlyHttps<'a>> {
         if AdmittedBy::is_address(self.entry, facts) {
@@ -166,9 +193,7 @@ impl<'a> HttpRequest<'a> {
         }
 
         // HTTPS answers by itself, but HTTP would reach the application. So the rule of that application counts too.
-        let behind =
-            self.https.find_where(facts, Choice::serves).map(|place| self.https.without_refusals(place, facts));
-        let behind = behind.map(|behind| behind.version(|exceptions| facts.is_excepted_by(exceptions)));
+        let behind = self.https.find_where(facts, Choice::serves).map(|place| self.version_at(place, facts));
         behind.and_then(|behind| self.by_protection(behind, facts)).or_else(|| self.by_fixed_error(choice, facts))
     }
 

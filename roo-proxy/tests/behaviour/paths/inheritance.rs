@@ -89,6 +89,28 @@ async fn an_http_rule_redirects_while_it_would_open_a_protected_https_rule() {
     expect(&bench, &[("GET /", "web /"), ("GET /admin", "308"), ("GET //admin", "308"), ("GET /ADMIN", "308")]).await;
 }
 
+#[tokio::test]
+async fn http_does_not_publish_a_protected_application_at_a_path_that_https_gives_to_another() {
+    let bench = Bench::start();
+    let web = Upstream::echo("web").await;
+    let hooks = Upstream::echo("hooks").await;
+
+    let routes = [
+        ("shop.test:http", open(&web)),
+        ("shop.test:https", to(&web, json!({"auth": {"basic": ANN}}))),
+        ("shop.test:https/hooks", to(&hooks, json!({"auth": "none"}))),
+    ];
+    bench.control.set_routes(table(&[], &routes));
+    expect(&bench, &[("GET /hooks?page=1", "308")]).await;
+
+    let stripping = to(&web, json!({"auth": {"basic": ANN}, "strip_prefix": true}));
+    for (application, expected) in [(&web, "308"), (&hooks, "hooks /secret")] {
+        let routes = [("shop.test:http", open(application)), ("shop.test:https/app", stripping.clone())];
+        bench.control.set_routes(table(&[], &routes));
+        expect(&bench, &[("GET /secret", expected)]).await;
+    }
+}
+
 #[test]
 fn a_rule_keeps_only_what_it_lacks() {
     let rules = table(

@@ -101,11 +101,14 @@ fn left_to_https<'a>(table: &'a [Rule], request: &Request, own: &Rule, has: Need
     let over_https = Request { is_https: true, ..*request };
     let has_listed_address = has.allowed.is_some() || is_admitted_by_address(table, request, own);
 
-    // What the application behind a refusal needs counts too.
+    // What the application behind a refusal needs counts too, and so does the first rule for the application of `own`.
     let mut serving = matching_rules(table, &over_https);
     serving.retain(|rule| rule.action != Action::Refuse);
-    if serving.first().is_some_and(|first| first.is_wildcard == own_rules(table, request, true)[0].is_wildcard) {
-        let needs = needs_of(&serving, request);
+    let is_own = |rule: &Rule| rule.is_wildcard == own_rules(table, request, true)[0].is_wildcard;
+    let first = serving.iter().position(|rule| is_own(rule));
+    let of_same_application = serving.iter().position(|rule| is_own(rule) && rule.action == own.action);
+    for at in first.into_iter().chain(of_same_application) {
+        let needs = needs_of(&serving[at..], request);
         let is_denied = has.denied.is_none() && needs.denied == Some(request.client);
         let lacks_login = needs.login.is_some() && has.login.is_none();
         if lacks_login || needs.allowed.is_some() && !has_listed_address || is_denied {
