@@ -151,6 +151,7 @@ async fn roos_labels_inherit_from_a_wildcard_from_level_10_on_and_traefiks_never
             ("traefik.http.routers.blog.rule", "Host(`blog.test`)"),
             ("traefik.http.routers.blog.middlewares", "login"),
             ("traefik.http.routers.feed.rule", "Host(`blog.test`) && PathPrefix(`/feed`)"),
+            ("traefik.http.routers.news.rule", "Host(`news.test`) && PathPrefix(`/daily`)"),
         ];
         let containers = vec![
             labelled(container("web", "shop.test", 11), &[("roo.auth.basic", ALICE)]),
@@ -169,6 +170,7 @@ async fn roos_labels_inherit_from_a_wildcard_from_level_10_on_and_traefiks_never
             answers(&node, "shop.test", &[("/", false, "401"), ("/api", false, "401"), ("/api", true, "12")]).await?;
             answers(&node, "other.test", &[("/", false, below_wildcard), ("/", true, "13")]).await?;
             answers(&node, "blog.test", &[("/", false, "401"), ("/feed", false, "13")]).await?;
+            answers(&node, "news.test", &[("/daily", false, "13")]).await?;
             node.stop().await?;
         }
         Ok(())
