@@ -210,7 +210,7 @@ impl Control {
         let admitted = place.filter(|_| own.is_none()).map(|place| index.admit(place, &facts, refused));
         let choice = admitted.and_then(Result::ok).or(place.map(|place| &index.choices[place]));
         let entry = choice.map(|choice| (own.as_ref().or_else(|| choice.peek(&facts)), &choice.members[0].entry));
-        let found = place.zip(choice).filter(|(place, choice)| index.inherited_refusal(*place, choice).is_none());
+        let found = place.zip(choice);
         explained.rules =
             rule_views(index, &facts, found, entry.and_then(|(picked, _)| picked).map(|picked| picked.id));
         let (Some(place), Some((picked, first))) = (place, entry) else {
@@ -346,14 +346,20 @@ fn rule_views(
     found: Option<(usize, &Choice)>,
     picked: Option<u64>,
 ) -> Vec<RuleView> {
+    let refused = found.filter(|(own, version)| index.inherited_refusal(*own, version).is_some()).map(|(own, _)| own);
+
     let mut views = Vec::new();
     for (place, written) in index.choices.iter().enumerate() {
-        let found = found.filter(|(own, _)| *own == place);
+        let found = found.filter(|(own, _)| *own == place && refused.is_none());
         let choice = found.map_or(written, |(_, version)| version);
         for member in &choice.members {
             let why = match choice.miss(facts) {
                 Some(miss) => miss.to_string(),
                 None if found.is_some() => why_matched(choice, member),
+                None if refused == Some(place) => "it matches, but inherits the refusal of a later rule".to_owned(),
+                None if Some(member.entry.id) == picked => {
+                    "it matches, and an earlier rule inherits its refusal".to_owned()
+                }
                 None => "it matches too, but an earlier rule takes the request".to_owned(),
             };
             views.push(RuleView {

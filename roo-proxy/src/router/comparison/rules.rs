@@ -8,15 +8,12 @@ use roo_route::{HostName, HostPattern, Route, RuleKey, TlsPolicy};
 use super::Weakens;
 use crate::router::admitted_by::AdmittedBy;
 use crate::router::conditions::{client_lists, test_path};
+use crate::router::inheritance::{IMPORTS, TRAEFIK_FILE};
 use crate::router::spelling::below;
 use crate::router::{Entry, HostRoutes, RouteTable};
 
 /// With more changed rules, finding the rules that overlap with them takes longer than asking about all.
 const NARROWED_MAX: usize = 64;
-
-/// The values of `source` that [`inheritance`](crate::router::inheritance) treats differently.
-const TRAEFIK_FILE: &str = "apply:traefik";
-const IMPORTS: [&str; 3] = ["apply:nginx", "apply:caddy", TRAEFIK_FILE];
 
 /// The rules that may take part in the requests for one name, before and after a change.
 pub(super) struct HostRules<'a> {

@@ -38,10 +38,10 @@ use super::exceptions::Lifted;
 use super::policies::NamedPolicies;
 
 /// The `source` of what `roo apply --from traefik` writes, unless the set has another name.
-const TRAEFIK_FILE: &str = "apply:traefik";
+pub(super) const TRAEFIK_FILE: &str = "apply:traefik";
 
 /// The same for all proxies whose files Roo imports.
-const IMPORTS: [&str; 3] = ["apply:nginx", "apply:caddy", TRAEFIK_FILE];
+pub(super) const IMPORTS: [&str; 3] = ["apply:nginx", "apply:caddy", TRAEFIK_FILE];
 
 /// What a rule passes on: the login and the lists that it has by itself or by the policies that it names.
 #[derive(PartialEq, Eq)]

@@ -58,9 +58,9 @@ pub(crate) fn of(route: &Route) -> Route {
     kept
 }
 
-/// For a kept route, the `source` that it had before, or `lease`.
+/// For a kept route, the `source` that it had before, or `lease`. Once a user gives it a destination, it is an ordinary route.
 pub(crate) fn former_source(route: &Route) -> Option<&str> {
-    route.source.as_deref()?.strip_prefix(SOURCE_PREFIX)
+    route.source.as_deref()?.strip_prefix(SOURCE_PREFIX).filter(|_| route.upstreams().next().is_none())
 }
 
 /// Whether labels may replace the `stored` route with `new` because it is a kept one: their service is back, or the new one
@@ -185,5 +185,20 @@ async fn write(store: &Store, key: &Key, seen: Option<Revision>, op: Op) {
     let txn = Txn { compare: vec![as_seen(key, seen)], success: vec![op], failure: Vec::new() };
     if let Err(error) = store.txn(txn).await {
         tracing::debug!(%key, %error, "cannot write a kept route; retrying");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kept_route_that_gets_a_destination_is_kept_no_longer() {
+        let leased: Route = r#"{"to": "http://app", "allow_clients": ["10.0.0.0/8"]}"#.parse().unwrap();
+        let mut kept = of(&leased);
+        assert_eq!(former_source(&kept), Some("lease"));
+
+        kept.to = leased.to;
+        assert_eq!(former_source(&kept), None);
     }
 }
