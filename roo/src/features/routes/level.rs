@@ -1,13 +1,16 @@
-//! The feature level at which the routes from other proxies' labels get the field `translated`.
+//! The feature levels at which the routes from other proxies' labels get the fields `no_inherit` and `translated`.
 
 use std::time::Duration;
 
 use roo_kv::Store;
 
+/// The first level that can store `no_inherit`.
+pub(crate) const NO_INHERIT: u8 = 9;
+
 /// See [`roo_proxy::RouteTable::set_labels_are_marked`].
 pub(crate) const LABELS_MARKED: u8 = 10;
 
-/// Completes when those routes have the field at the latest.
+/// Completes when those routes have `translated` at the latest.
 ///
 /// After the level has risen, the writers of labels add it. The table switches with the first write of a route. This delay
 /// is for a cluster in which no route changes.

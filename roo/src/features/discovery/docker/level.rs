@@ -30,6 +30,11 @@ pub(super) fn withhold_unsupported(desired_rules: &mut DesiredRules<'_>, lag: &L
         desired_rules.granted.values_mut().for_each(|desired| desired.route.translated = Defaulted::default());
     }
 
+    // Without its opt-out, a translated route asks for the login above it until the level rises. It would be withheld otherwise.
+    if lag.level < level::NO_INHERIT {
+        desired_rules.granted.values_mut().for_each(|desired| desired.route.no_inherit = Defaulted::default());
+    }
+
     let is_new = |desired: &DesiredRule<'_>| desired.route.feature_level() > lag.level;
     let refused: Vec<DesiredRule<'_>> =
         desired_rules.granted.extract_if(.., |_, desired| is_new(desired)).map(|(_, desired)| desired).collect();
