@@ -143,8 +143,11 @@ async fn rsa3072_is_issued_but_a_route_may_ask_for_it_only_at_level_10() -> Resu
     let node = start.args(["--acme-key", "rsa3072", "--feature-level", "9"]).spawn().await?;
     node.ready().await?;
     node.route("large.example:https", "http://127.0.0.1:9").await?;
-    until("the certificate is here", async || Ok(ensure!(shown(&node, "large.example").await?["key"] == "RSA-3072")))
-        .await?;
+    until("the certificate is here", async || {
+        ensure!(shown(&node, "large.example").await?["key"] == "RSA-3072");
+        Ok(())
+    })
+    .await?;
 
     let add = ["route", "add", "one.example", "http://127.0.0.1:9", "--certificate-key", "p256+rsa3072"];
     let refusal = ok(&node, &add).await.err().context("a node of level 9 would not understand the route")?;

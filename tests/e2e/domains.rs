@@ -238,7 +238,7 @@ async fn only_approved_names_are_served_and_with_all_rules() -> Result<()> {
     node.route("two.example:https", &json!({ "to": app.server.url(), "client_tls": { "ca": ca } }).to_string()).await?;
     ensure!(https.get(node.https, "pushed.example", "/").await.is_err(), "mTLS holds on an alias");
     for rule in ["pushed.example:http", "*.example:http"] {
-        let added = text(&roo(Some(&node), &["route", "add", rule, &app.server.url()]).await?);
+        let added = text(&roo(Some(&node), &["route", "add", rule, &app.server.url(), "--yes"]).await?);
         ensure!(added.contains("overrides the customer domain pushed.example"), "{added}");
         ok(&node, &["route", "rm", rule]).await?;
     }

@@ -346,7 +346,11 @@ async fn a_new_node_with_the_retired_secret_says_why_it_cannot_join() -> Result<
         ensure!(output.status.success(), "{}", said(&output));
     }
     let retired = token_of(SECRET)?;
-    until("the old secret is refused", async || Ok(ensure!(!is_root(&member, &retired).await?))).await?;
+    until("the old secret is refused", async || {
+        ensure!(!is_root(&member, &retired).await?);
+        Ok(())
+    })
+    .await?;
 
     let new = Start::new(&context, "new").secret()?.args(["--peers", &member.raft.to_string()]).spawn().await?;
     until("it names the secret", async || {

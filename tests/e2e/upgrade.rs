@@ -489,7 +489,11 @@ async fn an_upgrade_without_a_quorum_says_so_and_its_process_can_restart_itself(
     nodes[0].ready().await?;
     ok(&nodes[0], &["kv", "put", "a", "2"]).await?;
     nodes[0].process.kill().await?;
-    until("it has ended with its supervisor", async || Ok(ensure!(nodes[0].api.status().await.is_err()))).await
+    until("it has ended with its supervisor", async || {
+        ensure!(nodes[0].api.status().await.is_err());
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test]

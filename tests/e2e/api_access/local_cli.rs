@@ -65,8 +65,11 @@ async fn the_retired_secret_in_the_environment_locks_nobody_out() -> Result<()> 
 
     on_node(&context, &retired, &["secret", "rotate", "--to", &file]).await?;
     on_node(&context, &retired, &["secret", "finish"]).await?;
-    until("the old token is refused", async || Ok(ensure!(node.api.get("/roo/v1/tokens").await?.status == 403)))
-        .await?;
+    until("the old token is refused", async || {
+        ensure!(node.api.get("/roo/v1/tokens").await?.status == 403);
+        Ok(())
+    })
+    .await?;
 
     let new = std::fs::read_to_string(&file)?.trim().to_owned();
     on_node(&context, &retired, &["kv", "put", "a", "1"]).await?;

@@ -103,7 +103,7 @@ def an_edit_is_saved_and_rolled_back(page):
     expect(card(page, "Policies and settings")).to_contain_text("100/")
     assert "rate_limit" in document(SHOP)
     button(page, "Restore version 1").click()
-    page.get_by_label("Restore with less protection").check()
+    expect(page.get_by_role("dialog")).to_contain_text("would lose its rate limit")
     button(page.get_by_role("dialog"), "Restore").click()
     expect(card(page, "History")).to_contain_text("Rolled back by root")
     expect(card(page, "Policies and settings")).to_contain_text("Defaults only")

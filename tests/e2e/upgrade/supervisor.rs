@@ -87,7 +87,11 @@ async fn a_crash_of_a_draining_process_ends_no_other_but_that_of_the_first_ends_
     let (serving, mut third) = upgrade(&running).await?;
 
     signal("KILL", draining).await?;
-    until("it is reaped", async || Ok(ensure!(!Path::new(&format!("/proc/{draining}")).exists()))).await?;
+    until("it is reaped", async || {
+        ensure!(!Path::new(&format!("/proc/{draining}")).exists());
+        Ok(())
+    })
+    .await?;
     echoes(&mut first).await?;
     echoes(&mut third).await?;
 
@@ -105,7 +109,11 @@ async fn a_third_handover_stops_the_oldest_draining_process() -> Result<()> {
     echoes(&mut first).await?;
 
     let _fourth = upgrade(&running).await?;
-    until("the oldest WebSocket is cut", async || Ok(ensure!(echoes(&mut first).await.is_err()))).await?;
+    until("the oldest WebSocket is cut", async || {
+        ensure!(echoes(&mut first).await.is_err());
+        Ok(())
+    })
+    .await?;
     echoes(&mut second).await?;
 
     upgrade(&running).await?;
