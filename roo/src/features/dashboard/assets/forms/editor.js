@@ -143,8 +143,8 @@ class Editor {
       const result = await this.validate(true);
       if (!result) return false;
       // If the name of a new route is taken, the write says so, and replaces nothing.
-      const weakensOthers = result.weakens.length > 0 && result.changes.every(({ from }) => from === null);
-      if (this.subject.stored || result.warnings.length || weakensOthers) {
+      const isFree = result.changes.every(({ from }) => from === null);
+      if (this.subject.stored || (isFree && (result.warnings.length || result.weakens.length))) {
         [this.isReviewing, this.isAgreed] = [true, false];
         return false;
       }
