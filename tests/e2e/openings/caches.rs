@@ -120,7 +120,7 @@ async fn without_a_proxy_in_front_only_a_login_changes_the_headers() -> Result<(
     let node = behind_a_proxy(Start::new(&context, "node")).await?;
     let (upstream, _) = application().await?;
     let url = upstream.url();
-    run(&node, &format!("route add http://lan.test {url} --allow-client 127.0.0.0/24")).await?;
+    run(&node, &format!("route add http://lan.test {url} --allow-client 127.0.0.0/24 --allow-client {LAN}")).await?;
     run(&node, &format!("route add http://login.test {url} --basic-auth {ANN}")).await?;
 
     assert_cache_control(&get_from("127.0.0.2", node.http, "lan.test", &[]).await?, PUBLIC, "a visitor");
