@@ -91,11 +91,7 @@ impl Rules {
     /// Whether some of its requests need a login, a listed address or a certificate, or get a fixed error.
     pub(super) fn protects_or_hides(&self) -> bool {
         self.wildcard().is_some()
-            || self
-                .list
-                .iter()
-                .flat_map(|rule| rule.entry.versions())
-                .any(|it| it.route.is_protected() || it.is_block())
+            || self.iter().flat_map(|rule| rule.entry.versions()).any(|it| it.route.is_protected() || it.is_block())
     }
 }
 
