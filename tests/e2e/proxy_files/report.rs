@@ -37,7 +37,7 @@ async fn the_report_is_by_site_and_ends_with_a_summary() -> Result<()> {
     let sites = [
         "same: plain.test\n",
         "similar: files.test, shop.test, www.shop.test\n",
-        "general differences: files.test\n  warning: a file or a directory's redirect",
+        "general differences: files.test\n  warning: a file gets 404 if an `.htaccess` file denies it",
         "general differences: shop.test, www.shop.test\n  warning: a path that may lead to a protected one gets 400",
         "differs: nas.example\n  warning: Caddyfile: line 7: `tls` is `internal`",
         "closed: pages.test\n  error: Caddyfile: line 11: `templates` is not supported",
