@@ -24,16 +24,22 @@ fn plain_find(index: &Index, facts: &MatchInput<'_>, counts: impl Fn(&Choice) ->
 
 fn plain_covering(check: &GuardCheck<'_>, via: AliasKind, facts: &MatchInput<'_>) -> Option<usize> {
     let choices = &check.index.choices;
+    let avoids = |other: &Choice, path: &str| {
+        check.avoids(via, other, Some(path))
+            || other.heirs.is_some() && check.avoids_inherited(via, other, (facts, path), &|_| true)
+    };
     if check.index.has_one_reading(&facts.target) {
         let found = plain_find(check.index, facts, |_| true);
-        return found.filter(|place| check.avoids(via, &choices[*place], Some(facts.target.path)));
+        return found.filter(|place| avoids(&choices[*place], facts.target.path));
     }
 
-    let first = choices.iter().position(|other| check.avoids(via, other, None))?;
+    let first = choices.iter().position(|other| other.heirs.is_some() || check.avoids(via, other, None))?;
     let mut found = None;
     let is_ambiguous = any_reading(facts.target.path, |path| {
         found = plain_first_possible(choices, path, facts, |other| {
-            check.avoids(via, other, Some(path)) && other.test(facts, path, PathComparison::Possibly).is_ok()
+            avoids(other, path)
+                && other.test(facts, path, PathComparison::Possibly).is_ok()
+                && !check.is_shadowed(other, facts, path)
         });
         found.is_some()
     });
