@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_kept_route_that_gets_a_destination_is_kept_no_longer() {
-        let leased: Route = r#"{"to": "http://app", "allow_clients": ["10.0.0.0/8"]}"#.parse().unwrap();
+        let leased: Route = r#"{"to": "http://app", "allow_clients": ["10.0.0.0/8"]}"#.parse().expect("a route");
         let mut kept = of(&leased);
         assert_eq!(former_source(&kept), Some("lease"));
 
