@@ -122,7 +122,7 @@ def routes(call):
     call("rollBack", RULE, confirm="true")
     call("deletePolicy", "office", force="true")
     route = {"to": "127.0.0.1:9", "policies": ["set"]}
-    entries = {"routes": {"set.localhost": route}, "policies": {"set": {"hsts": True}}}
+    entries = {"routes": {"set.localhost": route}, "policies": {"set": {"allow_clients": ["10.0.0.0/8"]}}}
     call("apply", body={**entries, "dry_run": True})
     call("apply", body=entries)
     call("exportRoutes", name="default")
