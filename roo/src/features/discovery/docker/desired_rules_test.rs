@@ -153,7 +153,7 @@ fn below_the_feature_level_rules_are_refused_and_nothing_is_opened() {
 }
 
 #[test]
-fn labels_that_expose_protected_requests_are_reported() {
+fn only_a_lost_host_and_an_open_tcp_port_are_reported() {
     let public = |condition| [condition, "roo.auth=none"];
     let own = ["roo.routes.x.host=a.example", "roo.routes.x.port=80", "roo.routes.x.path=/x", "roo.routes.x.auth=none"];
     let wildcard = [ALICE, "roo.host=*.example"];
@@ -166,9 +166,9 @@ fn labels_that_expose_protected_requests_are_reported() {
         (&wildcard, &[], ""),
         (&wildcard, &["roo.auth=none"], ""),
         (&wildcard, &["roo.clients.deny=192.0.2.0/24"], ""),
-        (&[ALICE], &[], "'other' serves it without this service's protection"),
-        (&[], &[ALICE], "While 'other' is down, this service takes over without its protection"),
-        (&tcp("roo.tcp.target-port=80"), &["roo.host=b.example"], "same service and port as the protected a.example"),
+        (&[ALICE], &[], "which service 'other' already has"),
+        (&[], &[ALICE], "which service 'other' already has"),
+        (&tcp("roo.tcp.target-port=80"), &["roo.host=b.example"], "is closed, because it leads to the same port"),
         (&tcp("roo.tcp.target-port=22"), &["roo.host=b.example"], ""),
         (&[ALICE], &["roo.host=b.example", "com.roo.host:*:81:tcp=web:80"], "same service and port"),
         (&[ALICE, "roo.tcp.port=80", "roo.tcp.clients.allow=0.0.0.0/0"], &["roo.host=b.example"], ""),
