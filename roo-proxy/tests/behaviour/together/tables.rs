@@ -23,6 +23,8 @@ const LEFT_OUT: &[&str] = &[
     "client_tls",
     // The outcome would depend on the time of the first check.
     "health",
+    // Its example does not contain the upstream, which closes the rule.
+    "allow_addresses",
 ];
 
 const PREFIXES: &[&str] = &["", "/admin", "/admin", "/admin/public", "/api", "/app/admin", "/old", "/new"];
