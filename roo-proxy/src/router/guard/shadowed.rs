@@ -9,7 +9,7 @@ use crate::router::spelling::TargetScan;
 
 impl GuardCheck<'_> {
     /// Whether `guard` matches only another spelling of `path`, and an earlier rule takes that spelling: it redirects to the
-    /// requested path, or serves the same content without a guard.
+    /// requested path, or serves the content of the request or of `guard` without a guard.
     ///
     /// Exactly `/app` is restricted:
     /// - Refused: `/app/`.
@@ -20,7 +20,9 @@ impl GuardCheck<'_> {
         let Some(place) = self.index.find(&facts).filter(|place| *place < guard.place) else { return false };
 
         let earlier = self.index.serving(place, &facts);
-        let is_open = |entry: &Entry| !earlier.is_guarded() && self.is_same_content(entry);
+        // A limit of the earlier rule does not matter here, because that rule is checked as a guard itself.
+        let admits_all = !earlier.restricts_access && !earlier.denies;
+        let is_open = |entry: &Entry| admits_all && (self.is_same_content(entry) || replaces(entry, guard));
         earlier.members.iter().all(|member| match self.location(&member.entry, &spelling) {
             Some(location) => location == self.facts.target.path,
             None => is_open(&member.entry),
@@ -37,6 +39,14 @@ impl GuardCheck<'_> {
         let local = location.strip_prefix(&url.origin()).unwrap_or(&location);
         Some(if local.starts_with('/') { TargetScan::new(local).path } else { local }.to_owned())
     }
+}
+
+/// Whether `entry` sends a path unchanged to the destinations of `guard`.
+fn replaces(entry: &Entry, guard: &Choice) -> bool {
+    let is_same = |theirs: &Entry| {
+        theirs.route.upstreams().eq(entry.route.upstreams()) && !theirs.route.settings().changes_path()
+    };
+    guard.serves() && !entry.route.settings().changes_path() && guard.members.iter().all(|it| is_same(&it.entry))
 }
 
 /// The one spelling by which `guard` may match `path`: its `exact` path, or `path` with or without its final slash.

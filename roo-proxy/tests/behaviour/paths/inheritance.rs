@@ -388,8 +388,11 @@ async fn a_spelling_that_an_earlier_rule_takes_has_no_guard() {
         ("shop.test:http/;6", guard("/same")),
         ("shop.test:http/;7", guard("/other")),
         ("shop.test:http/;8", guard("/moved")),
+        ("shop.test:http/;a", exactly("/apart", to(&other, json!({"auth": "none", "max_body_bytes": 1000})))),
+        ("shop.test:http/;b", exactly("/apart", to(&other, json!({"allow_clients": []})))),
     ]);
     let cases =
         [("GET /app/", "web /app/"), ("GET /same/", "web /same/"), ("GET /other/", "400"), ("GET /moved/", "400")];
     expect(&bench, &cases).await;
+    expect(&bench, &[("GET /apart/", "web /apart/")]).await;
 }
