@@ -40,26 +40,45 @@ async fn a_publish_names_what_it_leaves_out_and_a_lost_index() -> Result<()> {
 
 /// The most memory that the node has had, in bytes.
 fn peak(node: &Node) -> Result<usize> {
+    status_bytes(node, "VmHWM:")
+}
+
+fn status_bytes(node: &Node, name: &str) -> Result<usize> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id().unwrap_or_default()))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
     Ok(line.trim_end_matches("kB").trim().parse::<usize>()? << 10)
 }
 
 #[tokio::test]
-async fn a_publish_of_small_files_takes_at_most_six_times_the_site_in_memory() -> Result<()> {
+async fn a_small_node_publishes_4_000_files_within_its_128_mb() -> Result<()> {
     const FILES: usize = 4_000;
     const FILE_BYTES: usize = 3_000;
     let context = Context::new();
-    let node = start(Start::new(&context, "node").environment("TOKIO_WORKER_THREADS", "2")).await?;
+    let meminfo = context.path("meminfo");
+    std::fs::write(&meminfo, "MemTotal: 131072 kB\n")?;
+    let mount = r#"mount --bind "$0" /proc/meminfo && exec "$@""#;
+    let small = ["unshare", "--mount", "sh", "-c", mount, &meminfo.to_string_lossy()].map(str::to_owned);
+    let node = start(Start::new(&context, "node").environment("TOKIO_WORKER_THREADS", "2").under(small)).await?;
     let files = directory(&context, "www", &[])?;
     for number in 0..FILES {
         std::fs::write(format!("{files}/{number}.jpg"), noise(number as u64, FILE_BYTES))?;
     }
 
-    let before = peak(&node)?;
-    roo(&node, &format!("site publish docs {files}"), 0, &[]).await?;
-    let grown = peak(&node)? - before;
-    ensure!(grown <= 6 * FILES * FILE_BYTES, "the peak grew by {} MiB", grown >> 20);
+    // VmHWM would also count the pages of the debug binary that the publish touches.
+    let command = format!("site publish docs {files}");
+    let mut publish = std::pin::pin!(roo(&node, &command, 0, &[]));
+    let mut most = 0;
+    loop {
+        most = most.max(status_bytes(&node, "RssAnon:")?);
+        if let Ok(published) = tokio::time::timeout(std::time::Duration::from_millis(2), &mut publish).await {
+            published?;
+            break;
+        }
+    }
+
+    // As for an apply, an eighth of the memory stays free for requests and for the binary.
+    println!("the peak is {} MiB", most >> 20);
+    ensure!(most <= (128 << 20) / 8 * 7, "the peak is {} MiB", most >> 20);
     Ok(())
 }
 
