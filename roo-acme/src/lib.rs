@@ -89,7 +89,7 @@ pub use config::transport::{Exchange, Transport};
 pub use directories::{LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING};
 pub use dns::{
     AcmeDns, AcmeDnsAccount, AddressRecords, DnsConfig, DnsHook, DnsProvider, DnsUpdate, DnsVariables, DnsWriter,
-    PublishedAddresses, ServedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
+    ProviderVariable, PublishedAddresses, ServedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
 };
 pub use error::{AuthorityError, OrderErrorKind};
 pub use http_client::Verifier;

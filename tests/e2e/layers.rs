@@ -22,7 +22,7 @@ const LAYERS_MAX: usize = 18;
 /// tags of the OpenAPI document, a feature has lines in five shared files.
 const WIRING: [&str; 2] = ["app/node/start.rs", "app/cli/mod.rs"];
 /// The features that the rest of `app/` is built on: the agent, `roo dev` and the proxy's events.
-const USED_BY_APP: [&str; 4] = ["routes", "certs", "discovery", "cluster"];
+const USED_BY_APP: [&str; 5] = ["routes", "certs", "settings", "discovery", "cluster"];
 
 #[test]
 fn no_module_imports_a_higher_layer() {

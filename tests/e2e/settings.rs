@@ -1,8 +1,10 @@
-//! Configuration files, secrets and request bodies as people write them.
+//! Configuration files, secrets and request bodies as people write them, and the settings that the cluster stores.
 
 mod bodies;
 mod files;
+mod rollout;
 mod secrets;
+mod stored;
 
 /// `text` as Windows PowerShell 5 saves it.
 fn utf16(text: &str) -> Vec<u8> {

@@ -105,7 +105,7 @@ impl Upgradable {
 }
 
 /// Clients that never rest, each of its kind, and how many answers each has had.
-struct Load {
+pub struct Load {
     stop: Arc<AtomicBool>,
     served: Vec<Arc<AtomicUsize>>,
     clients: JoinSet<Result<()>>,
@@ -123,7 +123,7 @@ enum Kind {
 }
 
 impl Load {
-    fn start(node: &Node, https: &Https) -> Self {
+    pub fn start(node: &Node, https: &Https) -> Self {
         let mut load = Self { stop: Arc::default(), served: Vec::new(), clients: JoinSet::new() };
         for kind in [Kind::Plain(node.http), Kind::Secure(node.https, https.clone()), Kind::Kept(node.http)] {
             let (stop, served) = (load.stop.clone(), Arc::new(AtomicUsize::new(0)));
@@ -142,7 +142,7 @@ impl Load {
     }
 
     /// Waits until each client has had some more answers.
-    async fn goes_on(&mut self) -> Result<()> {
+    pub async fn goes_on(&mut self) -> Result<()> {
         let begun: Vec<_> = self.served.iter().map(|served| served.load(Ordering::Relaxed)).collect();
         until("every client has had ten more answers", async || {
             if let Some(ended) = self.clients.try_join_next() {
@@ -160,7 +160,7 @@ impl Load {
     ///
     /// # Errors
     /// If a single request has failed.
-    async fn end(mut self) -> Result<()> {
+    pub async fn end(mut self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.clients.join_next().await {
             ended??;

@@ -28,7 +28,7 @@ pub use acme_dns::{AcmeDns, AcmeDnsAccount};
 pub use addresses::{AddressRecords, PublishedAddresses, ServedAddresses};
 pub use hook::DnsHook;
 pub use lookup::{addresses_of, leads_somewhere};
-pub use provider::{DnsProvider, DnsVariables};
+pub use provider::{DnsProvider, DnsVariables, ProviderVariable};
 pub use update::{DnsUpdate, TsigAlgorithm};
 
 pub(crate) use authoritative::uncached_addresses;

@@ -9,7 +9,8 @@ use roo_kv::PutOptions;
 use roo_route::ShellWord;
 
 use super::demo::Demo;
-use super::node::{Before, Node};
+use super::node::{Before, Next, Node};
+use crate::config::stored::OwnSettings;
 use crate::config::{Config, Mode};
 use crate::error::Failure;
 use crate::process::signals::{self, Stop};
@@ -20,17 +21,17 @@ const HOST: &str = "demo.localhost";
 /// How long the first start may take to have a certificate.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(config: Config, stop: Stop) -> Result<(), Failure> {
+pub(super) async fn run(config: Config, own: OwnSettings, before: Before, stop: Stop) -> Result<Next, Failure> {
     signals::stop_on_hangup()?;
     let demo = Demo::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
     let demo_address = demo.address;
     task::spawn(demo.serve());
     let api_scheme = if config.api_tls { "https" } else { "http" };
-    let node = Node::start(config, Mode::Dev, Before::default()).await?;
+    let node = Node::start(config, own, Mode::Dev, before).await?;
     let prepared = tokio::time::timeout(READY_TIMEOUT, prepare(&node, demo_address)).await;
     let root = prepared.unwrap_or_else(|_| Err(Failure::Failed("the node did not become ready in time".to_owned())))?;
     greet(&node, root.as_deref(), demo_address, api_scheme);
-    node.run_until(stop).await.map(drop)
+    node.run_until(stop).await
 }
 
 /// Sets the route, waits for its certificate and writes the root next to the data.

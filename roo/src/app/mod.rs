@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::config::{Config, Mode, Process, Recorded, Surroundings, listen_address, machine};
+use crate::config::stored::OwnSettings;
+use crate::config::{Config, Mode, Recorded, Surroundings, listen_address, machine};
 use crate::error::Failure;
 use crate::process::upgrade::{Handed, Named, Taker, reexec};
 use crate::process::{daemon, output, signals, socket_activation};
@@ -25,6 +26,7 @@ pub(crate) fn run(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
     };
     let files = former_files(inherited.as_mut());
     let config = resolve(Mode::Run, flags, &files)?;
+    let own = OwnSettings::new(Mode::Run, flags, &files);
     let files = files.to_bytes();
 
     daemon::run(runtime()?, "info", config.stop_delay.saturating_add(config.drain_timeout), async |stop| {
@@ -35,15 +37,19 @@ pub(crate) fn run(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
         let before = Before { handed, waiting: taker.map(Taker::into_waiting).transpose()?, reloads };
 
         let api_scheme = if config.api_tls { "https" } else { "http" };
-        let node = Node::start(config, Mode::Run, before).await?;
+        let node = Node::start(config, own, Mode::Run, before).await?;
         node.announce();
         tokio::spawn(log_when_ready(node.store.clone(), dashboard_url(&node, api_scheme)));
         node.run_until(stop).await
     })
-    .and_then(|next| match next {
+    .and_then(restart_or_end)
+}
+
+fn restart_or_end(next: Next) -> Result<(), Failure> {
+    match next {
         Next::Restart(sockets) if !daemon::is_stopping() => Err(restart(&sockets)),
         _ => Ok(()),
-    })
+    }
 }
 
 /// The files of the settings that this process must keep, if it continues a process whose handover has failed, or itself.
@@ -91,10 +97,15 @@ fn restart(sockets: &[Named]) -> Failure {
 
 /// `roo dev`: one node on loopback with a demo service behind it.
 pub(crate) fn dev(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let config = resolve(Mode::Dev, flags, &Process)?;
+    let before = Before { handed: reexec::take()?.unwrap_or_default(), ..Before::default() };
+    let files = Recorded::default();
+    let config = resolve(Mode::Dev, flags, &files)?;
+    let own = OwnSettings::new(Mode::Dev, flags, &files);
     check_route_file(&config)?;
+
     let drain = config.stop_delay.saturating_add(config.drain_timeout);
-    daemon::run(runtime()?, "warn", drain, async |stop| dev::run(config, stop).await)
+    daemon::run(runtime()?, "warn", drain, async |stop| dev::run(config, own, before, stop).await)
+        .and_then(restart_or_end)
 }
 
 /// `roo demo`: the demo service alone.

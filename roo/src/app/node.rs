@@ -13,6 +13,7 @@ mod rate_usage;
 mod reload;
 mod secret_check;
 mod start;
+mod stored_settings;
 mod trust;
 mod upgrade;
 
@@ -39,6 +40,7 @@ use crate::context::Tasks;
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::docker::departure;
+use crate::features::settings::{self, running::Running};
 use crate::process::signals::{Stop, Upgrade};
 use crate::process::upgrade::{Handed, Name, Named, Request, Waiting};
 use crate::process::{essential, sd_notify};
@@ -89,6 +91,8 @@ pub(super) struct Node {
     copies: Vec<Named>,
     local_cli: Option<LocalCli>,
     upgrades: mpsc::Receiver<Request>,
+    settings: Arc<Running>,
+    settings_requests: mpsc::Receiver<settings::Request>,
     /// `None` in `roo dev`.
     reloads: Option<Reloads>,
 }
@@ -115,6 +119,7 @@ impl Node {
         let mut failed = pin!(store.failed());
         let mut has_store = true;
         let mut is_current_again = false;
+        let mut next_settings = None;
         let mut by_signal = Upgrade::listen()?;
         let mut outcome = loop {
             let asked_by = tokio::select! {
@@ -148,11 +153,21 @@ impl Node {
                 reason = essential::failed(), if has_store => break Err(reason),
                 () = by_signal.asked() => Requester::Signal,
                 Some(request) = self.upgrades.recv() => Requester::Api(request),
+                Some(request) = self.settings_requests.recv() => match request {
+                    settings::Request::Handover(handover) if self.mode == Mode::Run => Requester::Settings(handover),
+                    // `roo dev` cannot hand over.
+                    settings::Request::Restart(values) | settings::Request::Handover(settings::Handover { values, .. }) => {
+                        tracing::info!("the cluster stores other settings than this process has started with");
+                        next_settings = Some(values);
+                        self.stop_delay = Duration::ZERO;
+                        break Err("the stored settings have changed".to_owned());
+                    }
+                },
                 Some(Some(reload)) = OptionFuture::from(self.reloads.as_mut().map(|it| it.listener.next())) => Requester::Reload(reload),
             };
             let begun = if has_store {
                 tokio::select! {
-                    begun = self.begin_upgrade(asked_by.environment()) => begun,
+                    begun = self.begin_upgrade(&asked_by) => begun,
                     () = stop.asked() => break Ok(()),
                 }
             } else {
@@ -169,10 +184,12 @@ impl Node {
             }
         };
         let mut sockets = None;
-        if outcome.is_err() && (store.remedy() == Remedy::Restart || !has_store || is_current_again) {
+        let is_restart = store.remedy() == Remedy::Restart || !has_store || is_current_again || next_settings.is_some();
+        if outcome.is_err() && is_restart {
             tracing::warn!("the node is restarting");
             self.drain_timeout = self.drain_timeout.min(RESTART_DRAIN_MAX);
-            sockets = Some(self.sockets_for_restart().unwrap_or_else(|error| {
+            let stored = next_settings.as_ref().unwrap_or(&self.settings.values);
+            sockets = Some(self.sockets_for_restart(stored).unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot keep the listening sockets; connections are refused during the restart");
                 Vec::new()
             }));
@@ -262,7 +279,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::config::{Config, Process};
+    use crate::config::stored::OwnSettings;
+    use crate::config::{Config, Recorded};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_end_of_essential_tasks_stops_the_node() {
@@ -270,8 +288,11 @@ mod tests {
         let listeners = ["http", "https", "api", "raft"].map(|flag| (flag, "127.0.0.1:0"));
         let others = [("acme-directory", "internal"), ("workers", "1"), ("data-dir", dir.path().to_str().unwrap())];
         let flags = listeners.iter().chain(&others).map(|(flag, value)| ((*flag).to_owned(), (*value).to_owned()));
-        let config = Config::resolve(Mode::Run, &flags.collect(), &Process).unwrap();
-        let node = Node::start(config, Mode::Run, Before::default()).await.unwrap();
+        let flags = flags.collect();
+        let files = Recorded::default();
+        let config = Config::resolve(Mode::Run, &flags, &files).unwrap();
+        let own = OwnSettings::new(Mode::Run, &flags, &files);
+        let node = Node::start(config, own, Mode::Run, Before::default()).await.unwrap();
         node.ready().await;
 
         // This ends the watches that the tasks follow, and is no store failure.

@@ -15,6 +15,10 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Option<AccessLog> {
     Some(AccessLog { to: to?, format, only, node: "".into() })
 }
 
+pub(super) fn is_file(text: &str) -> bool {
+    matches!(to(text), Ok(Some(AccessTo::File(_))))
+}
+
 fn to(text: &str) -> Result<Option<AccessTo>, String> {
     match (text.to_ascii_lowercase().as_str(), boolean(text)) {
         ("none" | "disabled", _) | (_, Ok(false)) => Ok(None),

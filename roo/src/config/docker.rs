@@ -7,6 +7,7 @@ use roo_docker::{DefaultRule, EntryPoints, LabelSources, Tls, Transports};
 use serde::{Deserialize, Serialize};
 
 use super::Reader;
+use super::stored::Values;
 use crate::input::boolean;
 
 /// The engine that is asked.
@@ -38,7 +39,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> DockerAt {
     DockerAt { host, tls }
 }
 
-/// The settings about other proxies' labels, as they were written. The cluster stores them, so new fields need a default.
+/// The settings about other proxies' labels, as they were written. A cluster below feature level 10 stores them in this form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LabelSettings {
@@ -57,6 +58,33 @@ impl LabelSettings {
             traefik_exposed_by_default: reader.read("traefik-exposed-by-default", boolean),
             traefik_default_rule: reader.read("traefik-default-rule", checked::<DefaultRule>),
             traefik_transports: reader.read("traefik-transports", checked::<Transports>),
+        }
+    }
+
+    /// Those among the cluster's settings.
+    pub(crate) fn of_stored(values: &Values) -> Self {
+        Self {
+            labels_from: values.get("labels-from").cloned(),
+            traefik_entrypoints: values.get("traefik-entrypoints").cloned(),
+            traefik_exposed_by_default: values.get("traefik-exposed-by-default").and_then(|text| boolean(text).ok()),
+            traefik_default_rule: values.get("traefik-default-rule").cloned(),
+            traefik_transports: values.get("traefik-transports").cloned(),
+        }
+    }
+
+    /// Replaces those among the cluster's settings.
+    pub(crate) fn write_to(self, values: &mut Values) {
+        for (name, value) in [
+            ("labels-from", self.labels_from),
+            ("traefik-entrypoints", self.traefik_entrypoints),
+            ("traefik-exposed-by-default", self.traefik_exposed_by_default.map(|is_on| is_on.to_string())),
+            ("traefik-default-rule", self.traefik_default_rule),
+            ("traefik-transports", self.traefik_transports),
+        ] {
+            match value {
+                Some(value) => values.insert(name.to_owned(), value),
+                None => values.remove(name),
+            };
         }
     }
 

@@ -1,4 +1,4 @@
-//! What the daemon is told: flag over environment over file over default, parsed once into real types.
+//! What the daemon is told: flag over environment over file over stored value over default, parsed once into real types.
 
 mod access_log;
 mod admission;
@@ -31,6 +31,7 @@ mod secret;
 mod setting;
 mod source;
 mod spelling;
+pub(crate) mod stored;
 mod warnings;
 
 use std::collections::BTreeMap;

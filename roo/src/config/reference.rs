@@ -1,10 +1,11 @@
 //! The table of `docs/reference/configuration.md`.
 
-use super::setting::{Fallback, SETTINGS, Setting};
+use super::setting::{Fallback, SETTINGS, Setting, Storage};
 
 /// All settings as a Markdown table.
 pub(crate) fn markdown() -> String {
-    let header = "| flag | environment | file key | default | meaning |\n|---|---|---|---|---|\n".to_owned();
+    let header =
+        "| flag | environment | file key | default | stored | meaning |\n|---|---|---|---|---|---|\n".to_owned();
     std::iter::once(header).chain(SETTINGS.iter().map(row)).collect()
 }
 
@@ -18,7 +19,12 @@ fn row(setting: &Setting) -> String {
         Fallback::None => "none",
     };
     let in_dev = setting.dev_default.map(|value| format!("; `roo dev` {value}")).unwrap_or_default();
+    let stored = match setting.storage {
+        Storage::Local => "",
+        Storage::Stored | Storage::Labels => "yes",
+        Storage::StoredUnless(_) => "unless a path",
+    };
     let link = setting.page.map(|page| format!(" ([more]({page}))")).unwrap_or_default();
     let (name, keys, help) = (setting.name, keys.join("`, `"), setting.help.replace('*', "\\*"));
-    format!("| `--{name}{value}` | `{variables}` | `{keys}` | {default}{in_dev} | {help}{link} |\n")
+    format!("| `--{name}{value}` | `{variables}` | `{keys}` | {default}{in_dev} | {stored} | {help}{link} |\n")
 }

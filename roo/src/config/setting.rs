@@ -1,7 +1,7 @@
 //! The settings of the daemon: one table from which flags, environment names, file keys, defaults and the reference page
 //! are derived.
 
-use super::Mode;
+use super::{Mode, access_log, challenge};
 
 /// One setting of `roo run`.
 #[derive(Debug)]
@@ -34,6 +34,19 @@ pub(crate) struct Setting {
     pub(super) list: bool,
     /// Which JSON values a file may give besides strings.
     pub(super) literals: Literals,
+    pub(super) storage: Storage,
+}
+
+/// Whether the cluster can store a setting.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Storage {
+    /// The node needs it before it has a store, or it differs between nodes, or it gives access to the machine.
+    Local,
+    Stored,
+    /// Except for the values for which the function holds, which name a file or a program.
+    StoredUnless(fn(&str) -> bool),
+    /// About other proxies' labels. A node also stores its own value, and follows the stored one without a handover.
+    Labels,
 }
 
 /// What applies if a setting is not given.
@@ -76,6 +89,7 @@ impl Heading {
             flag_aliases: &[],
             list: false,
             literals: Literals::Numbers,
+            storage: Storage::Local,
         }
     }
 }
@@ -83,6 +97,18 @@ impl Heading {
 impl Setting {
     const fn secret(self) -> Self {
         Self { secret: true, ..self }
+    }
+
+    const fn stored(self) -> Self {
+        Self { storage: Storage::Stored, ..self }
+    }
+
+    const fn stored_unless(self, is_local: fn(&str) -> bool) -> Self {
+        Self { storage: Storage::StoredUnless(is_local), ..self }
+    }
+
+    const fn stored_for_labels(self) -> Self {
+        Self { storage: Storage::Labels, ..self }
     }
 
     /// Off, unless a later call sets another default.
@@ -202,14 +228,14 @@ pub(crate) const SETTINGS: &[Setting] = &[
     LISTENERS.setting("raft-needs-peers", "BOOL", "Keep the Raft listener on loopback unless a secret, --peers, --dns, --service, --advertise or --raft is set")
         .switch().default("false"),
     LISTENERS.setting("default-sni", "NAME", "Serve this host's certificate to clients that send no SNI or an unknown one")
-        .text().if_unset("none, the handshake fails").see("../how-to/routing.md#sni-and-the-default-certificate"),
+        .stored().text().if_unset("none, the handshake fails").see("../how-to/routing.md#sni-and-the-default-certificate"),
 
     PROXY.setting("apply", "PATH", "Apply the routes and policies in this file or directory, and again whenever it changes")
         .text().see("../how-to/sites-in-a-file.md#follow-a-file"),
     PROXY.setting("trusted-proxies", "CIDRS", "Trust X-Forwarded-* headers from these networks, and from those listed at these URLs (comma-separated)")
-        .list().also(&["trusted-proxy"]).see("../how-to/behind-a-load-balancer.md#trusted-proxies"),
+        .stored().list().also(&["trusted-proxy"]).see("../how-to/behind-a-load-balancer.md#trusted-proxies"),
     PROXY.setting("proxy-protocol-from", "CIDRS", "Read the PROXY protocol header from load balancers in these networks (comma-separated)")
-        .list().see("../how-to/behind-a-load-balancer.md#proxy-protocol"),
+        .stored().list().see("../how-to/behind-a-load-balancer.md#proxy-protocol"),
     PROXY.setting("unix-upstreams", "DIRS", "Allow routes to Unix sockets in these directories (comma-separated)")
         .list().text(),
     PROXY.setting("file-roots", "DIRS", "Allow file: routes to serve files below these directories (comma-separated)")
@@ -220,44 +246,44 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .if_unset("one per core, within the machine's limits").see("limits.md#machine-size"),
 
     BANS.setting("ban-exempt", "CIDRS", "Never ban these networks (comma-separated)")
-        .list().see("../how-to/bans.md#exempt-addresses"),
+        .stored().list().see("../how-to/bans.md#exempt-addresses"),
     BANS.setting("crowdsec", "URL", "Ban what this CrowdSec local API decides, for example http://crowdsec:8080")
-        .text().see("../how-to/bans.md#crowdsec"),
+        .stored().text().see("../how-to/bans.md#crowdsec"),
     BANS.setting("crowdsec-key", "KEY", "The bouncer key for --crowdsec")
-        .secret(),
+        .stored().secret(),
     BANS.setting("crowdsec-interval", "TIME", "Time between polls of CrowdSec")
-        .default("10s"),
+        .stored().default("10s"),
     BANS.setting("geoip", "FILE", "Country database in the MaxMind DB format, for routes with country rules")
         .text().see("../how-to/bans.md#countries"),
     BANS.setting("address-lists", "LISTS", "Address lists that routes can name, as NAME=URL (comma-separated)")
-        .list().text().see("../how-to/bans.md#address-lists"),
+        .stored().list().text().see("../how-to/bans.md#address-lists"),
     BANS.setting("address-list-interval", "TIME", "Time between fetches of an address list")
-        .default("1h"),
+        .stored().default("1h"),
 
     LIMITS.setting("connections", "N", "Maximum concurrent client connections of this node; unless set, at most 32 per MiB of memory")
-        .original(&["MaximumConnections"]).default("20000"),
+        .stored().original(&["MaximumConnections"]).default("20000"),
     LIMITS.setting("memory-budget", "SIZE", "Memory for transfers that wait for a slow peer, at least 16MB; 0 for no limit")
-        .if_unset("half of the memory").see("buffering.md#memory-budget"),
+        .stored().if_unset("half of the memory").see("buffering.md#memory-budget"),
     LIMITS.setting("cache-bytes", "SIZE", "Memory for the response cache, at least 1MB")
-        .if_unset("256MiB, or an eighth of the memory if that is less").see("cache.md#memory"),
+        .stored().if_unset("256MiB, or an eighth of the memory if that is less").see("cache.md#memory"),
     LIMITS.setting("client-keepalive", "BOOL", "Send TCP keepalive probes on client connections")
-        .switch().default("true").see("limits.md#timeouts"),
+        .stored().switch().default("true").see("limits.md#timeouts"),
     LIMITS.setting("header-bytes", "SIZE", "Maximum total size of a request's headers, 1024 to 1048576 bytes")
-        .original(&["MaxHeaderBytes"]).default("65536"),
+        .stored().original(&["MaxHeaderBytes"]).default("65536"),
     LIMITS.setting("header-timeout", "TIME", "Timeout for reading a request's headers")
-        .original(&["ReadHeaderTimeoutSeconds"]).default("10s").see("limits.md#timeouts"),
+        .stored().original(&["ReadHeaderTimeoutSeconds"]).default("10s").see("limits.md#timeouts"),
     LIMITS.setting("idle-timeout", "TIME", "Idle timeout of a client connection between requests")
-        .original(&["IdleTimeoutSeconds"]).default("75s"),
+        .stored().original(&["IdleTimeoutSeconds"]).default("75s"),
     LIMITS.setting("body-timeout", "TIME", "Idle timeout of a request or response body")
-        .default("60s"),
+        .stored().default("60s"),
     LIMITS.setting("tunnel-timeout", "TIME", "Idle timeout of a WebSocket or other upgraded connection")
-        .default("1h"),
+        .stored().default("1h"),
     LIMITS.setting("connect-timeout", "TIME", "Timeout for connecting to an upstream; a route can override it")
-        .default("5s"),
+        .stored().default("5s"),
     LIMITS.setting("response-timeout", "TIME", "Timeout for an upstream's response headers; a route can override it")
-        .default("60s"),
+        .stored().default("60s"),
     LIMITS.setting("upstream-idle-timeout", "TIME", "Idle timeout of a pooled upstream connection; keep it below the upstream's keep-alive timeout. A route can override it")
-        .default("55s"),
+        .stored().default("55s"),
 
     SECURITY.setting("secret", "TEXT", "The cluster's shared secret, at least 16 characters")
         .secret().also(&["cluster-secret"]).if_unset("generated"),
@@ -268,13 +294,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
     SECURITY.setting("api-tls", "BOOL", "Serve the API over TLS, with a certificate derived from the secret")
         .switch().see("../how-to/secure-the-api.md#api-over-tls"),
     SECURITY.setting("dashboard-host", "NAME", "Serve the dashboard through the proxy at https://NAME, with a login by token")
-        .text().see("../how-to/dashboard.md#expose-the-dashboard"),
+        .stored().text().see("../how-to/dashboard.md#expose-the-dashboard"),
     SECURITY.setting("dashboard-oidc-policy", "NAME", "Log in to --dashboard-host with the OpenID Connect provider of this named policy")
-        .text().see("../how-to/single-sign-on.md#log-in-to-the-dashboard"),
+        .stored().text().see("../how-to/single-sign-on.md#log-in-to-the-dashboard"),
     SECURITY.setting("dashboard-admin-groups", "GROUPS", "Groups (comma-separated) whose members get admin rights by that login")
-        .list(),
+        .stored().list(),
     SECURITY.setting("dashboard-read-groups", "GROUPS", "Groups (comma-separated) whose members get read-only rights by that login")
-        .list(),
+        .stored().list(),
 
     CLUSTER.setting("peers", "ADDRS", "Raft addresses of the nodes (comma-separated); the default port is 6300. Excludes --dns")
         .text().list().original(&["Cluster", "BootstrapHosts"]).also(&["peer"]),
@@ -291,7 +317,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CLUSTER.setting("dead-after", "TIME", "Remove a node that has been unreachable this long (5s or more), if quorum is kept; 0 never removes it")
         .default("10m"),
     CLUSTER.setting("failover-dns", "RECORDS", "Keep the A and AAAA records of a name to the nodes that serve, as NAME=IP,IP; uses the provider of --acme-dns")
-        .list().text().see("../how-to/survive-a-machine-failure.md#dns-failover"),
+        .stored().list().text().see("../how-to/survive-a-machine-failure.md#dns-failover"),
     CLUSTER.setting("voters-max", "N", "Maximum number of voters: 3, 5 or 7; the leader's value applies")
         .default("7"),
     CLUSTER.setting("feature-level", "N", "Keep the cluster from rising above this feature level, so that a rollback stays possible")
@@ -300,67 +326,67 @@ pub(crate) const SETTINGS: &[Setting] = &[
     STORAGE.setting("data-dir", "DIR", "Directory for the node's identity, Raft log and snapshots")
         .text().original(&["DataDirectoryRoot"]).also(&["data-directory"]).default("roo-data").see("data-directory.md"),
     STORAGE.setting("store-bytes", "SIZE", "Size of the in-memory store at which API writes are refused, such as 512MB; at least 16MB")
-        .if_unset("a quarter of the memory"),
+        .stored().if_unset("a quarter of the memory"),
     STORAGE.setting("site-bytes", "SIZE", "Total size of all published sites, from 1MB to 1GB; unless set, at most an eighth of the memory")
-        .default("32MB").see("../how-to/static-sites.md#size-limit"),
+        .stored().default("32MB").see("../how-to/static-sites.md#size-limit"),
     STORAGE.setting("buffer-bytes", "SIZE", "Disk space in the data directory for buffered request and response bodies; 0 for none")
-        .default("2GiB").see("buffering.md#limits"),
+        .stored().default("2GiB").see("buffering.md#limits"),
     STORAGE.setting("backup-dir", "DIR", "Write backups of the store to this directory on a schedule")
         .text().if_unset("off").see("../how-to/backup.md#scheduled-backups"),
     STORAGE.setting("backup-every", "TIME", "The interval between the backups in --backup-dir")
-        .default("24h"),
+        .stored().default("24h"),
     STORAGE.setting("backup-keep", "N", "How many of its own backups a node keeps in --backup-dir")
-        .default("14"),
+        .stored().default("14"),
     STORAGE.setting("await-restore", "BOOL", "Serve no requests and order no certificates until `roo restore` has run; for a new cluster that will be restored from a backup")
         .switch().see("../how-to/backup.md#restore"),
 
     CERTIFICATES.setting("acme-directory", "URLS", "ACME directories in order of preference (comma-separated); `internal` for Roo's own CA, `off` for none")
-        .list().also(&["acme-directories", "acme-directory-url", "acme-server", "acme-url"]).if_unset("Let's Encrypt; internal in roo dev").see("../how-to/automatic-https.md"),
+        .stored().list().also(&["acme-directories", "acme-directory-url", "acme-server", "acme-url"]).if_unset("Let's Encrypt; internal in roo dev").see("../how-to/automatic-https.md"),
     CERTIFICATES.setting("acme-email", "MAIL", "Contact address for the ACME account")
-        .text(),
+        .stored().text(),
     CERTIFICATES.setting("acme-staging", "BOOL", "Use Let's Encrypt's staging directory, unless --acme-directory is set")
-        .switch().original(&["AcmeStaging"]).also(&["staging"]),
+        .stored().switch().original(&["AcmeStaging"]).also(&["staging"]),
     CERTIFICATES.setting("acme-ca-file", "FILE", "PEM file with the CA certificates to trust for the ACME directory instead of the system's; URL=FILE for one directory")
         .list().text().if_unset("the system's"),
     CERTIFICATES.setting("outgoing-ca-file", "FILE", "PEM file with CA certificates to trust besides the system's, for the ACME CA, address lists, CrowdSec, webhooks and identity providers")
         .text().see("../how-to/outbound-proxy.md#private-cas"),
     CERTIFICATES.setting("acme-eab", "KID:HMAC", "External account binding (EAB): key ID and HMAC key; URL=KID:HMAC for one directory")
-        .list().secret().see("../how-to/automatic-https.md#other-cas"),
+        .stored().list().secret().see("../how-to/automatic-https.md#other-cas"),
     CERTIFICATES.setting("acme-challenge", "LIST", "Challenge types in order of preference (comma-separated)")
-        .list().if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("certificates.md#challenge-types"),
+        .stored().list().if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("certificates.md#challenge-types"),
     CERTIFICATES.setting("acme-key", "KIND", "Key type of new certificates: p256, p384, rsa2048, rsa3072, or two as in p256+rsa2048")
-        .default("p256").see("certificates.md#key-types"),
+        .stored().default("p256").see("certificates.md#key-types"),
     CERTIFICATES.setting("acme-profile", "NAME", "ACME profile to request; URL=NAME for one directory")
-        .list().text().if_unset("the CA's"),
+        .stored().list().text().if_unset("the CA's"),
     CERTIFICATES.setting("acme-limits", "LIMITS", "The CA's rate limits, which ration on-demand and customer names, for example orders=300/3h,domain=50/7d, or `none`; URL=LIMITS for one directory")
-        .list().if_unset("Let's Encrypt's published limits, none for others").see("certificates.md#ca-rate-limits"),
+        .stored().list().if_unset("Let's Encrypt's published limits, none for others").see("certificates.md#ca-rate-limits"),
     CERTIFICATES.setting("acme-wildcards", "BOOL", "Serve a wildcard certificate for the names that it covers")
-        .switch().default("true").see("../how-to/automatic-https.md#wildcard-certificates"),
+        .stored().switch().default("true").see("../how-to/automatic-https.md#wildcard-certificates"),
     CERTIFICATES.setting("acme-visits", "COUNT", "On-demand TLS limit: new certificates per week and registered domain for names under a wildcard route; 0 turns it off")
-        .default("10").see("../how-to/automatic-https.md#on-demand-tls"),
+        .stored().default("10").see("../how-to/automatic-https.md#on-demand-tls"),
     CERTIFICATES.setting("acme-probe", "BOOL", "Check a name's DNS and reachability before its first order and while it fails")
-        .switch().if_unset("true for Let's Encrypt"),
+        .stored().switch().if_unset("true for Let's Encrypt"),
     CERTIFICATES.setting("acme-resolver", "ADDR", "DNS server for those checks; it should see what the CA sees")
-        .if_unset("that of --resolver"),
+        .stored().if_unset("that of --resolver"),
     CERTIFICATES.setting("retire-after", "TIME", "Delete a certificate after it has had no route for this long; 0 keeps it")
-        .default("7d"),
+        .stored().default("7d"),
     CERTIFICATES.setting("certs-dir", "DIRS", "Load your own certificates and keys from these directories (comma-separated)")
         .list().text().also(&["cert-dir", "certs-dirs", "certificates-dir"]).see("../how-to/manage-certificates.md#load-certificates-from-a-directory"),
 
     DNS_CHALLENGE.setting("acme-dns", "HOW", "DNS provider for dns-01: lego's name for it, such as cloudflare or route53, or rfc2136:SERVER, acme-dns:URL or hook:PROGRAM")
-        .see("../how-to/automatic-https.md#dns-01"),
+        .stored_unless(challenge::is_hook).see("../how-to/automatic-https.md#dns-01"),
     DNS_CHALLENGE.setting("acme-dns-key", "NAME", "TSIG key name for rfc2136, or hmac-sha512:NAME; the default algorithm is hmac-sha256")
-        .text(),
+        .stored().text(),
     DNS_CHALLENGE.setting("acme-dns-secret", "BASE64", "Secret of the TSIG key")
-        .secret(),
+        .stored().secret(),
     DNS_CHALLENGE.setting("acme-dns-accounts", "FILE", "JSON file with the acme-dns account of each name")
         .text().if_unset("registered as needed"),
     DNS_CHALLENGE.setting("acme-dns-servers", "ADDRS", "DNS servers to poll for propagation before validation (comma-separated)")
-        .list().if_unset("those of its zone"),
+        .stored().list().if_unset("those of its zone"),
     DNS_CHALLENGE.setting("acme-dns-wait", "TIME", "Propagation timeout, at most 2h; 0 skips the check")
-        .if_unset("1m to 60m, by provider").see("dns-providers.md#propagation-timeouts"),
+        .stored().if_unset("1m to 60m, by provider").see("dns-providers.md#propagation-timeouts"),
     DNS_CHALLENGE.setting("acme-dns-delay", "TIME", "Fixed delay before the propagation check, at most 2h; replaces the automatic delay")
-        .if_unset("automatic, up to 3m"),
+        .stored().if_unset("automatic, up to 3m"),
 
     DOCKER.setting("swarm", "BOOL", "Create routes from the labels of Docker services and containers")
         .switch().original(&["Swarm"]).also(&["docker-swarm"]).if_unset("false, or true in legacy Roo's stack file").see("../how-to/migrate-from-legacy-roo.md#change-only-the-image"),
@@ -373,18 +399,18 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DOCKER.setting("docker-key", "FILE", "PEM file with the private key of --docker-cert")
         .text(),
     DOCKER.setting("labels-from", "PROXIES", "Also create routes from the labels of these proxies: traefik, nginx-proxy, nginx-proxy:public, or none; the cluster stores it")
-        .list().if_unset("as stored").see("../how-to/migrate-from-traefik.md"),
+        .stored_for_labels().list().if_unset("as stored").see("../how-to/migrate-from-traefik.md"),
     DOCKER.setting("traefik-entrypoints", "LIST", "What Traefik's entry points mean, as in web=redirect,websecure=https+sso@file,db=tcp:5432,metrics=off, or none; the cluster stores it")
-        .list().if_unset("as stored"),
+        .stored_for_labels().list().if_unset("as stored"),
     DOCKER.setting("traefik-default-rule", "TEMPLATE", "The rule of Traefik routers that have none, as in Traefik's defaultRule")
-        .text().see("../reference/traefik.md#default-rule"),
+        .stored_for_labels().text().see("../reference/traefik.md#default-rule"),
     DOCKER.setting("traefik-transports", "LIST", "What Traefik's serversTransports mean, as in default=insecure,slow=response:5m")
-        .list().see("../reference/traefik.md#transports"),
+        .stored_for_labels().list().see("../reference/traefik.md#transports"),
     DOCKER.setting("traefik-exposed-by-default", "BOOL", "Also serve the Traefik routers of services without traefik.enable")
-        .switch().see("../how-to/migrate-from-traefik.md#carry-over-the-static-configuration"),
+        .stored_for_labels().switch().see("../how-to/migrate-from-traefik.md#carry-over-the-static-configuration"),
 
     DISCOVERY.setting("discovery-ttl", "TIME", "Time after which a silent host or registration expires, 1s to 24h")
-        .default("30s").see("../how-to/service-discovery.md"),
+        .stored().default("30s").see("../how-to/service-discovery.md"),
     DISCOVERY.setting("hostname", "NAME", "Name of this host")
         .text().if_unset("the machine's").see("discovery.md#host-labels"),
     DISCOVERY.setting("labels", "LABELS", "Labels of this host (comma-separated)")
@@ -400,7 +426,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DISCOVERY.setting("latency-file", "FILE", "Default latency limits of services, from `Perf` in service-manager's conf.json; also --configfile")
         .text().also_flags(&["configfile"]).see("../how-to/dispatch.md#latency-limits"),
     DISCOVERY.setting("node-exporter-port", "PORT", "Port of a Prometheus target whose labels name none")
-        .default("9100").see("../how-to/dns-and-prometheus.md#prometheus"),
+        .stored().default("9100").see("../how-to/dns-and-prometheus.md#prometheus"),
     DISCOVERY.setting("nats-url", "URLS", "Exchange hosts with Lobby daemons over these NATS servers, as nats:// or tls://[USER:PASSWORD@]HOST[:PORT] (comma-separated)")
         .list().secret().see("discovery.md#nats"),
     DISCOVERY.setting("nats-ca", "FILE", "PEM file with the CA certificates to trust for NATS; requires TLS")
@@ -433,27 +459,27 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default("1s"),
 
     LOGGING.setting("access-log", "WHERE", "Access log: `off`, `stdout` (or `-`), or a file path")
-        .output().default("off").see("access-log.md"),
+        .stored_unless(access_log::is_file).output().default("off").see("access-log.md"),
     LOGGING.setting("access-log-format", "FORMAT", "Access log format: `json`, `clf` for the combined log format, or `vcombined` for that with the host")
-        .default("json"),
+        .stored().default("json"),
     LOGGING.setting("access-log-mask", "BITS", "Shorten clients' addresses in the access log and in spans to these IPv4 and IPv6 prefixes, such as 24,48")
-        .list().default("off").see("access-log.md#masked-addresses"),
+        .stored().list().default("off").see("access-log.md#masked-addresses"),
     LOGGING.setting("access-log-only", "WHICH", "Requests to log: `all`, `errors`, or a sample such as 1% plus all errors")
-        .default("all"),
+        .stored().default("all"),
     LOGGING.setting("audit", "WHERE", "Audit log of API writes: `log`, `off`, or a file path")
         .output().also(&["audit-log"]).default("log").see("../how-to/secure-the-api.md#audit-log"),
     LOGGING.setting("trace", "SHARE", "Sampling rate of the W3C traces that start here; `off` passes trace headers through unchanged")
-        .output().if_unset("off; 100% with --otlp-endpoint").see("headers.md#tracing"),
+        .stored().output().if_unset("off; 100% with --otlp-endpoint").see("headers.md#tracing"),
     LOGGING.setting("otlp-endpoint", "URL", "Export spans to this OpenTelemetry collector over OTLP/HTTP, for example http://collector:4318; `env` takes OTEL_EXPORTER_OTLP_ENDPOINT")
-        .output().if_unset("off").see("../how-to/monitoring.md#export-traces"),
+        .stored().output().if_unset("off").see("../how-to/monitoring.md#export-traces"),
     LOGGING.setting("otlp-headers", "HEADERS", "Headers for the collector, as NAME=VALUE (comma-separated)")
-        .list().secret(),
+        .stored().list().secret(),
     LOGGING.setting("notify", "URL", "Post a message to this URL when a problem appears and when it ends, as for ntfy or Slack")
-        .output().secret().if_unset("off").see("../how-to/notifications.md"),
+        .stored().output().secret().if_unset("off").see("../how-to/notifications.md"),
     LOGGING.setting("notify-format", "FORMAT", "The body of notifications: text or json")
-        .text().if_unset("text if the host contains ntfy, else json").see("../how-to/notifications.md#formats"),
+        .stored().text().if_unset("text if the host contains ntfy, else json").see("../how-to/notifications.md#formats"),
     LOGGING.setting("notify-after", "TIME", "How long a problem must last, or be gone, before that is reported")
-        .default("1m").see("../how-to/notifications.md#what-is-reported"),
+        .stored().default("1m").see("../how-to/notifications.md#what-is-reported"),
     LOGGING.setting("debug", "BOOL", "Serve CPU and heap profiles at /debug/pprof/")
         .switch().original(&["Debug"]).see("../how-to/profiling.md"),
 
@@ -462,16 +488,16 @@ pub(crate) const SETTINGS: &[Setting] = &[
     SHUTDOWN.setting("drain-timeout", "TIME", "Time for in-flight requests to finish when the node stops")
         .default("25s").in_dev("3s"),
     SHUTDOWN.setting("upgrade-drain-timeout", "TIME", "Time for in-flight requests to finish after `roo upgrade`")
-        .default("1h"),
+        .stored().default("1h"),
 
     LEGACY.setting("allow-origin", "ORIGINS", "CORS origins (comma-separated) or * for OPTIONS /roo/v1, and for routes without CORS settings or access restrictions")
-        .list().text().original(&["AllowOrigin"]).see("legacy-roo.md#settings"),
+        .stored().list().text().original(&["AllowOrigin"]).see("legacy-roo.md#settings"),
     LEGACY.setting("ignore-proxy-options", "BOOL", "Do not apply --allow-origin to routes")
-        .switch().original(&["IgnoreProxyOptions"]),
+        .stored().switch().original(&["IgnoreProxyOptions"]),
     LEGACY.setting("proxy-daily-limit", "N", "Requests per day and client address, over all routes of this node; 0 is no limit")
-        .original(&["ProxyDailyLimit"]).default("0").see("legacy-roo.md#settings"),
+        .stored().original(&["ProxyDailyLimit"]).default("0").see("legacy-roo.md#settings"),
     LEGACY.setting("authorize-subpaths", "BOOL", "A grant of /roo/v1/perm also covers the paths below its context")
-        .switch().original(&["AuthorizeSubpaths"]).see("legacy-roo.md#permissions"),
+        .stored().switch().original(&["AuthorizeSubpaths"]).see("legacy-roo.md#permissions"),
 
     FILE.setting("config", "FILE", "JSON configuration file; flags and environment variables override it; also `roo run FILE`")
         .text().also(&["config-file"]),

@@ -15,7 +15,7 @@ use crate::input::{printable, quote};
 pub(super) const SECRETS_DIR: &str = "/run/secrets/";
 
 /// A secret that starts like this is a path even if the file is missing, so that a typo cannot become the secret.
-const PATH_PREFIXES: &[&str] = &[
+pub(super) const PATH_PREFIXES: &[&str] = &[
     "./",
     "../",
     "~/",
@@ -61,6 +61,7 @@ pub(crate) enum Origin {
     Env(String),
     SecretFile(PathBuf),
     File { path: PathBuf, key: String },
+    Stored(&'static str),
 }
 
 impl fmt::Display for Origin {
@@ -70,6 +71,7 @@ impl fmt::Display for Origin {
             Self::Env(name) => f.write_str(&printable(name)),
             Self::SecretFile(path) => write!(f, "{}", path.display()),
             Self::File { path, key } => write!(f, "{} in {}", quote(key), path.display()),
+            Self::Stored(name) => f.write_str(name),
         }
     }
 }
@@ -92,6 +94,11 @@ pub(crate) trait Surroundings {
     /// Whether the variable `name` is set to something that is not UTF-8.
     fn is_unreadable(&self, _name: &str) -> bool {
         false
+    }
+
+    /// The cluster's value of a setting or of a DNS provider's variable, if it applies to this node.
+    fn stored(&self, _name: &str) -> Option<&str> {
+        None
     }
 }
 
@@ -150,6 +157,9 @@ impl Sources<'_> {
     /// If it has the wrong type, or a file that should hold a secret can't be read or is empty.
     pub(crate) fn find(&self, name: &str) -> Result<Option<Given>, String> {
         let setting = by_name(name);
+        if let Some(text) = self.surroundings.stored(name) {
+            return Ok(Some(Given { text: text.to_owned(), origin: Origin::Stored(setting.name) }));
+        }
         let Some(Written { text, origin, is_file, .. }) = self.written(setting)? else { return Ok(None) };
         let text = text::decode_lossy(text.as_bytes());
         let text = text.trim();

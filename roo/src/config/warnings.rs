@@ -106,7 +106,7 @@ fn taken_literally(setting: &Setting, Written { text, origin, .. }: &Written) ->
 
 fn unused_staging(sources: &Sources<'_>) -> Option<String> {
     let staging = sources.find("acme-staging").ok()?.filter(|staging| boolean(&staging.text) == Ok(true))?;
-    let directory = sources.written(by_name("acme-directory")).ok()?.filter(|written| !written.text.is_empty())?;
+    let directory = sources.find("acme-directory").ok()??;
     Some(format!("{} is ignored because {} is set", staging.origin, directory.origin))
 }
 

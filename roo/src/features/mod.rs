@@ -11,6 +11,7 @@ pub(crate) mod domains;
 pub(crate) mod kv;
 pub(crate) mod monitor;
 pub(crate) mod routes;
+pub(crate) mod settings;
 pub(crate) mod sites;
 
 use std::sync::LazyLock;
@@ -33,6 +34,7 @@ pub(crate) const ALL: &[Feature] = &[
     bans::FEATURE,
     cache::FEATURE,
     access::FEATURE,
+    settings::FEATURE,
     discovery::FEATURE,
     monitor::FEATURE,
     cluster::FEATURE,

@@ -25,6 +25,11 @@ const BACKOFF: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(
 /// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
+/// Checks that [`start`] would succeed.
+pub(crate) fn check(config: &OtlpConfig) -> Result<(), String> {
+    Client::new(config).map(drop).map_err(|error| format!("cannot export spans: {error}"))
+}
+
 /// Starts the exporter. It runs until the proxy has shut down.
 ///
 /// # Errors

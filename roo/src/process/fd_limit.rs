@@ -27,9 +27,9 @@ pub(crate) fn raise_and_reserve() -> Option<u64> {
     Some(allowed)
 }
 
-/// As [`raise_and_reserve`]. `roo run` also warns if the limit is too low for `--connections`.
-pub(crate) fn raise(limits: &Limits, mode: Mode) {
-    let Some(allowed) = raise_and_reserve() else { return };
+/// `roo run` warns if the raised limit is too low for `--connections`.
+pub(crate) fn warn_if_low(limits: &Limits, mode: Mode) {
+    let Some(allowed) = getrlimit(Resource::Nofile).current else { return };
     let clients = clients_within(allowed);
     if mode == Mode::Run && clients < limits.connections as u64 {
         tracing::warn!(

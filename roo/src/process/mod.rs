@@ -19,6 +19,7 @@ pub(crate) mod upgrade;
 
 use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 use crate::error::Failure;
@@ -27,6 +28,12 @@ use crate::error::Failure;
 /// arguments, and a variable names its role.
 pub(crate) fn run_role() -> Option<Result<(), Failure>> {
     supervisor::resume().or_else(upgrade::run_intermediate).or_else(upgrade::run_watcher)
+}
+
+/// The kernel names a process that was started by the link in `/proc` after that link, so `ps` would show `exe`.
+fn restore_name() {
+    let program = std::env::args_os().next().unwrap_or_default();
+    let _ = std::fs::write("/proc/self/comm", Path::new(&program).file_name().unwrap_or_default().as_encoded_bytes());
 }
 
 /// A command for `program` with the name and the arguments of this process.

@@ -64,6 +64,11 @@ impl Vault {
         Self { store, keyring, former, locks, internal }
     }
 
+    /// The same vault, for a node whose stored settings have chosen its CA.
+    pub(crate) fn with_internal_ca(&self, internal: bool) -> Self {
+        Self::new(self.store.clone(), self.former.clone(), internal)
+    }
+
     /// What seals values.
     pub(crate) fn sealer(&self) -> Sealer {
         self.keyring.secrets().sealer().clone()

@@ -150,3 +150,40 @@ async fn a_cluster_that_already_serves_such_labels_counts_as_told() -> Result<()
     })
     .await
 }
+
+#[tokio::test]
+async fn what_level_9_has_stored_becomes_a_setting_of_the_cluster() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = daemon(&context).await?;
+
+        let earlier = "--feature-level 9 --labels-from traefik --traefik-entrypoints none";
+        let mut node = start(&context, &daemon, earlier).await?;
+        served_by(&node, "shop.test", 1).await?;
+        has_stored_settings(&node).await?;
+        let refused = cli::text(&cli::roo(Some(&node), &["config", "set", "idle-timeout=2m"]).await?);
+        ensure!(refused.contains("needs feature level 10"), "{refused}");
+        node.stop().await?;
+
+        let node = start(&context, &daemon, "").await?;
+        has_applied_labels(&node, &daemon, "upgraded").await?;
+        assert_eq!(ask(&node, "shop.test").await?, "1");
+        let listed = cli::ok(&node, &["config", "ls"]).await?;
+        let words: Vec<&str> = listed.split_whitespace().collect();
+        ensure!(words.windows(3).any(|row| row == ["labels-from", "traefik", "cluster"]), "{listed}");
+
+        let process = node.api.status().await?["process"].take();
+        until("the cluster has level 10", async || {
+            cli::ok(&node, &["config", "set", "labels-from=traefik,nginx-proxy:public"]).await
+        })
+        .await?;
+        served_by(&node, "wiki.test", 2).await?;
+        assert_eq!(ask(&node, "shop.test").await?, "1");
+
+        cli::ok(&node, &["config", "unset", "labels-from"]).await?;
+        answers(&node, "shop.test", "404").await?;
+        assert_eq!(node.api.status().await?["process"], process);
+        Ok(())
+    })
+    .await
+}

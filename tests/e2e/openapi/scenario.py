@@ -222,6 +222,9 @@ def cluster(call):
     call("rescue", body={"yes": True}, status=409)
     call("restore", body=call("backUp"), status=409)
     call("reopenAccessLog")
+    # A real change would start another process.
+    call("changeSettings", body={"unset": ["notify"]})
+    call("changeSettings", body={"set": {"idle-timeout": "soon"}}, status=400)
     call("options")
     call("getCpuProfile", seconds=0, status=400)
     for name in ["getHeapProfile", "getAllocationProfile"]:

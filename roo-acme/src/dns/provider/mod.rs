@@ -53,6 +53,19 @@ use variables::{Values, Variable};
 #[derive(Clone)]
 pub struct DnsProvider(Arc<Inner>);
 
+/// A variable that a provider reads.
+#[derive(Debug, Clone, Copy)]
+pub struct ProviderVariable {
+    /// The provider's name, such as `cloudflare`.
+    pub provider: &'static str,
+    /// Such as `CF_DNS_API_TOKEN`.
+    pub name: &'static str,
+    /// Another name, which is read first.
+    pub alias: Option<&'static str>,
+    /// Whether its value must never be shown.
+    pub is_credential: bool,
+}
+
 struct Inner {
     row: &'static Row,
     values: Values,
@@ -99,6 +112,18 @@ impl DnsProvider {
     pub fn credential_variables() -> impl Iterator<Item = &'static str> {
         let variables = PROVIDERS.iter().flat_map(|row| row.variables);
         variables.filter(|variable| variable.is_credential()).flat_map(Variable::names)
+    }
+
+    /// The variables of all providers. One that several providers read is listed for each.
+    pub fn all_variables() -> impl Iterator<Item = ProviderVariable> {
+        PROVIDERS.iter().flat_map(|row| {
+            row.variables.iter().map(|variable| ProviderVariable {
+                provider: row.name,
+                name: variable.name,
+                alias: variable.alias,
+                is_credential: variable.is_credential(),
+            })
+        })
     }
 
     /// Builds the client of the provider called `name`, in any letter case, from its variables. Sends no request.

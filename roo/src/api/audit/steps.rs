@@ -29,6 +29,11 @@ impl Steps {
         *self.lock() = Told { ops, changes: changes(txn), succeeded: None };
     }
 
+    /// For a call that is no transaction of the caller's keys: what it changes, such as `set notify`.
+    pub(crate) fn describe(&self, changes: Vec<String>) {
+        self.lock().changes = changes;
+    }
+
     /// It was carried out.
     pub(crate) fn end(&self, succeeded: bool) {
         self.lock().succeeded = Some(succeeded);

@@ -24,6 +24,7 @@ tags:
   - name: Key-value store
   - name: Certificates
   - name: Cluster
+  - name: Settings
   - name: Access
   - name: Lobby
   - name: Hound Dog

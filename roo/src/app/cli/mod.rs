@@ -25,6 +25,7 @@ use crate::features::domains::cli as domain;
 use crate::features::kv::cli::{kv, lease, txn};
 use crate::features::monitor::cli::{connections, doctor, explain, notify, requests, traffic};
 use crate::features::routes::cli::{apply, policy, route};
+use crate::features::settings::cli as config;
 use crate::features::sites::cli as site;
 use crate::process::systemd;
 use flags::Flags;
@@ -99,6 +100,8 @@ enum Command {
     Upstream(WithClient<connections::Command>),
     /// List, import, renew and revoke TLS certificates
     Cert(cert::Noun),
+    /// Store settings in the cluster, list and remove them
+    Config(WithClient<config::Command>),
     /// List, remove, promote and demote cluster nodes
     Node(WithClient<node::Command>),
     /// Recover from permanent quorum loss with this node's data
@@ -154,7 +157,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         "Inspect a node",
         &["status", "doctor", "tail", "top", "traffic", "notify", "upstream", "connection", "healthcheck"],
     ),
-    ("Manage the cluster", &["node", "backup", "restore", "rescue", "upgrade"]),
+    ("Manage the cluster", &["config", "node", "backup", "restore", "rescue", "upgrade"]),
     ("Control API access", &["api", "token", "session", "secret"]),
     ("Use the key-value store", &["kv", "txn", "lease"]),
     ("Other", &["completion", "version"]),
@@ -252,6 +255,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Connection(args) => client::block_on(connections::connections(&args.client, &args.command)),
         Command::Upstream(args) => client::block_on(connections::upstreams(&args.client, &args.command)),
         Command::Cert(noun) => client::block_on(cert::run(&noun)),
+        Command::Config(args) => client::block_on(config::run(&args.client, &args.command)),
         Command::Node(args) => client::block_on(node::run(&args.client, &args.command)),
         Command::Secret(args) => client::block_on(secret::run(&args.client, &args.command)),
         Command::Upgrade(args) => client::block_on(upgrade::run(&args)),

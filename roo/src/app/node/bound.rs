@@ -15,8 +15,6 @@ pub(super) struct Bound {
     pub(super) proxy: Listeners,
     pub(super) api: tokio::net::TcpListener,
     pub(super) api_address: SocketAddr,
-    /// The loopback listener to which the proxy forwards `--dashboard-host`. Each process binds its own.
-    pub(super) dashboard: Option<(tokio::net::TcpListener, SocketAddr)>,
     pub(super) raft: TcpListener,
     pub(super) raft_address: SocketAddr,
     pub(super) dns: Option<DnsSockets>,
@@ -49,7 +47,6 @@ impl Bound {
         });
         let dispatch = config.discovery.dispatch.listen.map(|address| bind(handed.dispatch, address, "dispatch"));
         Self::of(proxy, api, raft, dns.transpose()?, dispatch.transpose()?)
-            .and_then(|bound| Ok(Self { dashboard: dashboard_listener(config)?, ..bound }))
             .map_err(|error| Failure::Failed(format!("cannot use the listening sockets: {error}")))
     }
 
@@ -75,7 +72,7 @@ impl Bound {
         }
         let (api_address, raft_address) = (api.local_addr()?, raft.local_addr()?);
         let api = tokio::net::TcpListener::from_std(api)?;
-        Ok(Self { proxy, api, api_address, dashboard: None, raft, raft_address, dns, copies })
+        Ok(Self { proxy, api, api_address, raft, raft_address, dns, copies })
     }
 
     pub(super) fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
@@ -86,7 +83,8 @@ impl Bound {
     }
 }
 
-fn dashboard_listener(config: &Config) -> io::Result<Option<(tokio::net::TcpListener, SocketAddr)>> {
+/// The loopback listener to which the proxy forwards `--dashboard-host`. Each process binds its own.
+pub(super) fn dashboard_listener(config: &Config) -> io::Result<Option<(tokio::net::TcpListener, SocketAddr)>> {
     if config.dashboard_host.is_none() {
         return Ok(None);
     }

@@ -49,7 +49,7 @@ impl Reloads {
 
     /// What makes the next process keep the settings of this one.
     pub(super) fn former_settings(&self) -> io::Result<Named> {
-        Named::settings(&self.files)
+        Named::file(Name::Settings, &self.files)
     }
 
     /// Refuses an environment with an invalid setting, or with one that needs a restart.

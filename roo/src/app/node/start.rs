@@ -10,11 +10,12 @@ use roo_proxy::{Control, Proxy};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::bound::Bound;
+use super::bound::{Bound, dashboard_listener};
 use super::first_start::{self, Opening};
 use super::local_cli::LocalCli;
-use super::{Before, Node, level, member_listeners, proxy, rate_usage, secret_check, trust, upgrade};
+use super::{Before, Node, level, member_listeners, proxy, rate_usage, secret_check, stored_settings, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
+use crate::config::stored::{OwnSettings, Values};
 use crate::config::{Config, Mode};
 use crate::context::{Context, Tasks};
 use crate::error::Failure;
@@ -22,6 +23,8 @@ use crate::features::certs::status::CertificateBook;
 use crate::features::cluster::forgotten_volume::ForgottenVolumes;
 use crate::features::cluster::{self, restore};
 use crate::features::monitor::{self, Monitor};
+use crate::features::settings::running::Running;
+use crate::features::settings::{self, StoredSettings};
 use crate::features::sites::{self, SiteStore};
 use crate::features::{access, bans, cache, certs, dashboard, discovery, domains, kv, routes};
 use crate::metrics::Metrics;
@@ -39,18 +42,24 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(50);
 const REFILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Binds the ports, opens the store and starts everything else over it.
+    /// Binds the ports, opens the store and starts everything else over it. `config` was read from `own` alone.
     ///
     /// # Errors
     /// Says which port, flag or file is in the way.
-    pub(in crate::app) async fn start(config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
+    pub(in crate::app) async fn start(
+        config: Config,
+        own: OwnSettings,
+        mode: Mode,
+        before: Before,
+    ) -> Result<Self, Failure> {
         let Before { mut handed, mut waiting, reloads } = before;
-        let (metrics, reopen) = prepare_process(&config, mode).await?;
+        let (metrics, reopen) = prepare_process(&config).await?;
 
         let stream_sockets = std::mem::take(&mut handed.streams);
         let cli_socket = handed.cli.take();
+        let handed_settings = handed.stored_settings.take();
         let bound = Bound::bind(&config, handed)?;
-        let addresses = Addresses::of(&bound);
+        let mut addresses = Addresses::of(&bound);
 
         let is_first_start = !config.data_dir.join(super::first_start::DATA).exists();
         let forgotten = ForgottenVolumes::find(&config, is_first_start).await;
@@ -61,6 +70,13 @@ impl Node {
         let (store, vault) = opened.map_err(|failure| with_ownership_fix(failure, &config))?;
         let local_cli = LocalCli::start(&config, cli_socket, addresses.api, store.keyring().clone());
 
+        let stored = stored_settings::at_start(handed_settings, &store, &vault, mode).await;
+        let (running, config) = add_stored_settings(own, config, stored, mode);
+        let vault = Arc::new(vault.with_internal_ca(config.authority == Authority::Internal));
+        let dashboard = dashboard_listener(&config)
+            .map_err(|error| Failure::Failed(format!("cannot listen on loopback for the dashboard: {error}")))?;
+        addresses.dashboard = dashboard.as_ref().map(|(_, address)| *address);
+
         let (proxy, events) = proxy::start(&config, &store, bound.proxy, addresses.internal())?;
         proxy.control().inherit_stream_sockets(stream_sockets);
         if let Some(export) = &config.otlp {
@@ -69,6 +85,7 @@ impl Node {
 
         let mut context = new_context(&config, store, vault, proxy.control());
         forgotten.start(&mut context, &wait);
+        let (settings, settings_requests) = StoredSettings::start(&mut context, &running, waiting.is_some());
         let (subsystems, issuer) = Subsystems::start(&mut context, &addresses, bound.dns)?;
         essential::spawn(proxy::handle_events(events, subsystems.certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_on_signal(reopen, context.control.clone(), context.shutdown.clone()));
@@ -76,15 +93,16 @@ impl Node {
         store::revocations::start(&context.store, &context.loading, &context.control);
 
         let (upgrades, upgrade_requests) = upgrade::channel();
-        let router = subsystems.api_router(&mut context, &metrics, &addresses.listeners, &upgrades);
+        let router = subsystems.api_router(&mut context, &metrics, &addresses.listeners, &upgrades, &settings);
         let is_applied = CancellationToken::new();
-        let opening = Opening::new(&context, wait.clone(), marker, is_applied.clone());
+        let opening = Opening::new(&context, wait.clone(), marker, is_applied.clone(), settings.is_open.clone());
         let outdated = cluster::watch_node_health(&mut context, &subsystems.routes, opening.is_checked.clone());
-        api::start(&mut context, bound.api, addresses.api, bound.dashboard.map(|(listener, _)| listener), router)?;
+        api::start(&mut context, bound.api, addresses.api, dashboard.map(|(listener, _)| listener), router)?;
 
         start_issuer(&mut context, issuer, subsystems.certs.certificates.clone(), wait);
         routes::apply::follow::start(&context, &subsystems.routes, restore::is_awaited, is_applied);
         open_proxy(&proxy, &context, opening, subsystems.discovery.scaled.clone(), waiting).await?;
+        settings.follow(&mut context);
 
         let Context { store, vault, stopping, shutdown, handover, tasks, .. } = context;
         Ok(Self {
@@ -109,6 +127,8 @@ impl Node {
             copies: bound.copies,
             local_cli,
             upgrades: upgrade_requests,
+            settings: running,
+            settings_requests,
             reloads,
         })
     }
@@ -138,7 +158,7 @@ impl Addresses {
             https: bound.proxy.https(),
             api: bound.api_address,
             raft: bound.raft_address,
-            dashboard: bound.dashboard.as_ref().map(|(_, address)| *address),
+            dashboard: None,
         }
     }
 
@@ -196,6 +216,7 @@ impl Subsystems {
         metrics: &Metrics,
         listeners: &[(&'static str, SocketAddr)],
         upgrades: &mpsc::Sender<Request>,
+        stored: &StoredSettings,
     ) -> ApiRouter {
         let Self { certs, routes, domains, sites, discovery, rotation, bans } = self;
         let api = &Api::start(context, crate::features::ALL.iter().map(|feature| feature.exemptions).collect());
@@ -217,6 +238,7 @@ impl Subsystems {
             .mount(bans::api::endpoints(), &bans::api::state(api, context, bans))
             .mount(cache::api::endpoints(), &cache::api::state(api, context))
             .mount(access::api::endpoints(), &access::api::state(api, context, rotation))
+            .mount(settings::api::endpoints(), &settings::api::state(api, stored))
             .mount(discovery::api::endpoints(), &discovery_api)
             .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat, true))
             .mount(monitor::api::endpoints(), &monitor_api)
@@ -225,22 +247,34 @@ impl Subsystems {
     }
 }
 
-/// Logs the configuration's warnings, and applies the settings that affect the whole process.
-async fn prepare_process(config: &Config, mode: Mode) -> Result<(Metrics, signals::Reopen), Failure> {
+/// Logs the configuration's warnings, and applies the node's own settings that affect the whole process.
+async fn prepare_process(config: &Config) -> Result<(Metrics, signals::Reopen), Failure> {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
 
     let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
     config.outgoing.install();
-    roo_proxy::set_client_keepalive(config.client_keepalive);
     let reopen = signals::Reopen::listen()?;
 
     if config.debug {
         profile::start().await;
     }
-    fd_limit::raise(&config.limits, mode);
+    fd_limit::raise_and_reserve();
     Ok((metrics, reopen))
+}
+
+/// Completes the configuration, and does what [`prepare_process`] has left because a stored setting may decide it.
+fn add_stored_settings(own: OwnSettings, config: Config, stored: Values, mode: Mode) -> (Arc<Running>, Config) {
+    let logged = config.warnings.clone();
+    let (running, config) = Running::start(own, config, stored);
+    for warning in config.warnings.iter().filter(|warning| !logged.contains(warning)) {
+        tracing::warn!("{warning}");
+    }
+
+    roo_proxy::set_client_keepalive(config.client_keepalive);
+    fd_limit::warn_if_low(&config.limits, mode);
+    (Arc::new(running), config)
 }
 
 fn new_context(config: &Config, store: Store, vault: Arc<Vault>, control: Control) -> Context<'_> {
@@ -302,6 +336,8 @@ fn start_issuer(
         store::clock::poll(&store).await;
         if let Some(wait) = wait.get() {
             restore::hold_orders(&store, &certificates, &problems, wait).await;
+            // The backup may have brought other settings, such as another CA.
+            loading.catch_up().await;
         }
     };
     let shutdown = context.shutdown.clone();

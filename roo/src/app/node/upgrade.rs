@@ -11,7 +11,9 @@ use tokio::time::timeout;
 
 use super::{ClosedPorts, LocalCli, Next, Node, Reloads};
 use crate::config::Mode;
+use crate::config::stored::Values;
 use crate::error::Failure;
+use crate::features::settings;
 use crate::process::sd_notify;
 use crate::process::signals::Stop;
 use crate::process::supervisor::{self, Reports, Supervisor};
@@ -35,21 +37,22 @@ pub(super) enum Requester {
     Signal,
     Api(Request),
     Reload(Reload),
+    Settings(settings::Handover),
 }
 
 impl Requester {
     /// Only a reload changes the environment.
-    pub(super) fn environment(&self) -> Option<Environment> {
+    fn environment(&self) -> Option<Environment> {
         match self {
             Self::Reload(reload) => Some(reload.environment.clone()),
-            Self::Signal | Self::Api(_) => None,
+            Self::Signal | Self::Api(_) | Self::Settings(_) => None,
         }
     }
 
     /// Responds to the API's caller now, since the API closes next. Returns a reload, which waits for the end of the handover.
     pub(super) fn accept(self, successor: &Successor) -> Option<Reload> {
         match self {
-            Self::Signal => {}
+            Self::Signal | Self::Settings(_) => {}
             // The caller may be gone.
             Self::Api(request) => drop(request.send(Ok(successor.clone()))),
             Self::Reload(reload) => return Some(reload),
@@ -58,13 +61,18 @@ impl Requester {
     }
 
     pub(super) async fn refuse(self, reason: String) {
-        let action = if matches!(self, Self::Reload(_)) { "reload" } else { "upgrade" };
+        let action = match self {
+            Self::Signal | Self::Api(_) => "upgrade",
+            Self::Reload(_) => "reload",
+            Self::Settings(_) => "change of settings",
+        };
         tracing::error!(reason, "the {action} failed; this process keeps running");
 
         match self {
             Self::Signal => {}
             Self::Api(request) => drop(request.send(Err(reason))),
             Self::Reload(reload) => reload.finish(Err(reason)).await,
+            Self::Settings(request) => drop(request.refusal.send(reason)),
         }
     }
 }
@@ -86,7 +94,7 @@ impl Node {
     ///
     /// # Errors
     /// What is in the way, in a sentence.
-    pub(super) async fn begin_upgrade(&self, environment: Option<Environment>) -> Result<Handover, String> {
+    pub(super) async fn begin_upgrade(&self, requester: &Requester) -> Result<Handover, String> {
         if self.mode == Mode::Dev {
             return Err("`roo dev` cannot be upgraded in place; restart it".to_owned());
         }
@@ -96,33 +104,47 @@ impl Node {
             );
         }
 
-        match (&self.reloads, &environment) {
-            (Some(reloads), Some(environment)) => reloads.check(environment.clone()).await?,
-            (Some(reloads), None) => reloads.warn_of_ignored_changes().await,
-            (None, _) => {}
-        }
+        let environment = requester.environment();
+        let (program, sockets) = if let Requester::Settings(request) = requester {
+            // Only the stored settings change: not the binary, and not what an edit of the node's files would change.
+            (running_program(), self.sockets_with_settings(None, &request.values))
+        } else {
+            match (&self.reloads, &environment) {
+                (Some(reloads), Some(environment)) => reloads.check(environment.clone()).await?,
+                (Some(reloads), None) => reloads.warn_of_ignored_changes().await,
+                (None, _) => {}
+            }
+            // Not the running file, which may have been replaced by a new version: that one is meant.
+            let installed = std::env::args_os().next().unwrap_or_else(|| "roo".into());
+            (installed, self.sockets_with_stored(&self.settings.values))
+        };
 
         let reports = Reports::open().map_err(no_sockets)?;
-        let mut sockets = self.sockets().map_err(no_sockets)?;
+        let mut sockets = sockets.map_err(no_sockets)?;
         sockets.push(Named { name: Name::Supervisor, listener: reports.for_successor().map_err(no_sockets)? });
 
-        // Not the running file, which may have been replaced by a new version: that one is meant.
-        let program = std::env::args_os().next().unwrap_or_else(|| "roo".into());
         let started = spawn_blocking(move || Giver::start(&program, &sockets, environment)).await;
         let giver = started.map_err(|error| format!("cannot start the new process: {error}"))??;
         Ok(Handover { giver, reports })
     }
 
     /// What this process needs after it has executed its program again.
-    pub(super) fn sockets_for_restart(&self) -> io::Result<Vec<Named>> {
-        self.sockets_with_settings(supervisor::joined_socket().transpose()?)
+    pub(super) fn sockets_for_restart(&self, stored: &Values) -> io::Result<Vec<Named>> {
+        self.sockets_with_settings(supervisor::joined_socket().transpose()?, stored)
     }
 
-    /// The sockets for a process that must keep the settings of this one.
-    fn sockets_with_settings(&self, reports: Option<OwnedFd>) -> io::Result<Vec<Named>> {
-        let mut sockets = self.sockets()?;
+    /// The sockets for a process that must keep this node's own settings as they are.
+    fn sockets_with_settings(&self, reports: Option<OwnedFd>, stored: &Values) -> io::Result<Vec<Named>> {
+        let mut sockets = self.sockets_with_stored(stored)?;
         sockets.extend(self.reloads.as_ref().map(Reloads::former_settings).transpose()?);
         sockets.extend(reports.map(|listener| Named { name: Name::Supervisor, listener }));
+        Ok(sockets)
+    }
+
+    /// The sockets for a process that must start with these stored settings.
+    fn sockets_with_stored(&self, stored: &Values) -> io::Result<Vec<Named>> {
+        let mut sockets = self.sockets()?;
+        sockets.push(Named::file(Name::StoredSettings, &serde_json::to_vec(stored)?)?);
         Ok(sockets)
     }
 
@@ -155,7 +177,9 @@ impl Node {
         drain: Duration,
     ) -> Result<Next, Failure> {
         tracing::info!(version = giver.successor.version, "handing over to a new process");
-        let fallback_sockets = reports.for_successor().and_then(|reports| self.sockets_with_settings(Some(reports)));
+        let fallback_sockets = reports
+            .for_successor()
+            .and_then(|reports| self.sockets_with_settings(Some(reports), &self.settings.values));
         let Self {
             proxy, store, tasks, stopping, shutdown, handover, copies, local_cli, reloads, drain_timeout, ..
         } = self;

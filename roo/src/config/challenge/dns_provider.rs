@@ -1,4 +1,4 @@
-//! Reads the variables of a built-in DNS provider from the environment, from files and from Docker secrets.
+//! Reads the variables of a built-in DNS provider from the environment, from files, from Docker secrets and from the store.
 
 use std::path::{Path, PathBuf};
 
@@ -22,8 +22,15 @@ pub(super) fn read(name: &str, surroundings: &dyn Surroundings) -> Result<DnsWri
     DnsProvider::configure(name, &|name: &str| variable(name, surroundings)).map(DnsWriter::Provider)
 }
 
-/// The value of `name`, else the content of the file in `name_FILE`, else that of the Docker secret of this name.
 fn variable(name: &str, surroundings: &dyn Surroundings) -> Result<Option<String>, String> {
+    match surroundings.stored(name) {
+        Some(value) => Ok(Some(value.to_owned())),
+        None => own_variable(name, surroundings),
+    }
+}
+
+/// The value of `name`, else the content of the file in `name_FILE`, else that of the Docker secret of this name.
+pub(in crate::config) fn own_variable(name: &str, surroundings: &dyn Surroundings) -> Result<Option<String>, String> {
     if let Some(value) = environment(name, surroundings)? {
         return Ok(Some(value));
     }

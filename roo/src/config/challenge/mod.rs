@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use roo_acme::{AcmeDns, Challenge, Challenges, DnsConfig, DnsHook, DnsUpdate, DnsWriter, ProbeConfig, TsigAlgorithm};
 
+pub(super) use self::dns_provider::own_variable as own_provider_variable;
 use super::source::Surroundings;
 use super::{Reader, boolean, dns_name, duration, items, resolver};
 use crate::input::quote;
@@ -95,6 +96,11 @@ pub(super) fn dns(
     });
     let wait = wait.unwrap_or(writer.as_ref()?.propagation_timeout());
     writer.map(|writer| DnsConfig { writer, resolver, servers: servers.unwrap_or_default(), port: 53, wait })
+}
+
+/// Whether this value of `--acme-dns` names a program.
+pub(super) fn is_hook(text: &str) -> bool {
+    text.starts_with("hook:")
 }
 
 /// `name`, `name:port`, or the same of an address.

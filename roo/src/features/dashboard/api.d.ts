@@ -187,6 +187,17 @@ declare namespace Api {
     route: RouteDocument | null;
   }
 
+  interface SettingsChange {
+    id: number;
+    time: string;
+    by: string;
+    set: Record<string, string>;
+    unset: string[];
+    state: "applying" | "applied" | "rolling-back" | "failed";
+    error: string | null;
+    nodes: { id: string; name: string; state: "waiting" | "handing-over" | "done" | "away" }[];
+  }
+
   interface Explanation {
     outcome: string;
     status?: number | null;

@@ -114,10 +114,7 @@ pub(super) fn resume() -> Option<Result<(), Failure>> {
         io::Result::Ok(Supervisor { reports, children: serde_json::from_str(&state)?, drain_timeout: Duration::ZERO })
     };
 
-    // The kernel has named the process after the link in `/proc`, so `ps` would show `exe`.
-    let program = std::env::args_os().next().unwrap_or_default();
-    let _ = std::fs::write("/proc/self/comm", Path::new(&program).file_name().unwrap_or_default().as_encoded_bytes());
-
+    super::restore_name();
     logging::start("info");
     let outcome = resumed().map_err(|error| cannot_supervise(&error)).and_then(|it| it.run_with(false));
     output::flush();

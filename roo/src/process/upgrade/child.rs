@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use super::wire::{self, unexpected};
 use super::{Handed, STEP_TIMEOUT, SUPERVISED, VARIABLE, sockets, unsupervised};
 use crate::error::Failure;
-use crate::process::supervisor;
+use crate::process::{restore_name, supervisor};
 
 /// A process that takes over, with its line to the one before it.
 pub(crate) struct Taker {
@@ -27,6 +27,8 @@ impl Taker {
     /// If the process before this one does not keep to the steps.
     pub(crate) fn begin() -> Result<Option<(Self, Handed)>, Failure> {
         let Some(kind) = std::env::var_os(VARIABLE) else { return Ok(None) };
+        restore_name();
+
         let greeting = if kind == SUPERVISED { format!("join {}", std::process::id()) } else { "hello".to_owned() };
         Self::take(&greeting).map(Some).map_err(fault)
     }

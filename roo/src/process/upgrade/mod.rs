@@ -86,10 +86,12 @@ pub(crate) enum Name {
     Supervisor,
     /// A file in memory, with the content of the files that the settings were read from.
     Settings,
+    /// A file in memory, with the stored settings that the process must start with.
+    StoredSettings,
 }
 
 impl Name {
-    const ALL: [(&'static str, Self); 16] = [
+    const ALL: [(&'static str, Self); 17] = [
         ("route-tcp", Self::Stream(Transport::Tcp)),
         ("route-udp", Self::Stream(Transport::Udp)),
         ("http", Self::Proxy { scheme: Scheme::Http, is_routes: false }),
@@ -104,6 +106,7 @@ impl Name {
         ("reload", Self::Reload),
         ("supervisor", Self::Supervisor),
         ("settings", Self::Settings),
+        ("stored-settings", Self::StoredSettings),
         ("route-http", Self::Proxy { scheme: Scheme::Http, is_routes: true }),
         ("route-https", Self::Proxy { scheme: Scheme::Https, is_routes: true }),
     ];
@@ -118,17 +121,17 @@ impl Name {
 
     /// Whether a process that greets with `hello` does not know this name.
     fn needs_join(self) -> bool {
-        matches!(self, Self::Cli | Self::Reload | Self::Supervisor | Self::Settings)
+        matches!(self, Self::Cli | Self::Reload | Self::Supervisor | Self::Settings | Self::StoredSettings)
     }
 }
 
 impl Named {
-    /// Makes the next process read `files` instead of the files of its settings.
-    pub(crate) fn settings(files: &[u8]) -> io::Result<Self> {
+    /// A file in memory, for [`Name::Settings`] or [`Name::StoredSettings`].
+    pub(crate) fn file(name: Name, content: &[u8]) -> io::Result<Self> {
         let mut file = File::from(memfd_create("settings", MemfdFlags::CLOEXEC)?);
-        file.write_all(files)?;
+        file.write_all(content)?;
         file.rewind()?;
-        Ok(Self { name: Name::Settings, listener: file.into() })
+        Ok(Self { name, listener: file.into() })
     }
 }
 
@@ -159,6 +162,7 @@ pub(crate) struct Handed {
     pub(crate) cli: Option<OwnedFd>,
     pub(crate) reload: Option<OwnedFd>,
     pub(crate) settings: Option<File>,
+    pub(crate) stored_settings: Option<File>,
     supervisor: Option<OwnedFd>,
 }
 
@@ -181,6 +185,7 @@ impl From<Vec<Named>> for Handed {
                 Name::Reload => handed.reload = Some(listener),
                 Name::Supervisor => handed.supervisor = Some(listener),
                 Name::Settings => handed.settings = Some(listener.into()),
+                Name::StoredSettings => handed.stored_settings = Some(listener.into()),
             }
         }
         handed

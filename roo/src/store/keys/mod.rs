@@ -48,9 +48,11 @@ pub(crate) fn reserves_under(prefix: &str) -> bool {
 
 /// Whether the key holds *user data*, which a node never deletes in order to join another cluster.
 ///
-/// That is every key except Roo's own bookkeeping and the API's lock, for which the other cluster's choice applies.
+/// That is every key except Roo's own bookkeeping, and except the API's lock and the settings, for which the other cluster's choice
+/// applies. A new node writes those two by itself, from `--api-locked` and `--labels-from`.
 pub(crate) fn is_user_data(key: &str) -> bool {
-    matches!(row(key).writer, Writer::User | Writer::Admin) && !key.starts_with(API_LOCK_AND_UNLOCK_PREFIX)
+    let is_choice_of_cluster = key.starts_with(API_LOCK_AND_UNLOCK_PREFIX) || key == SETTINGS;
+    matches!(row(key).writer, Writer::User | Writer::Admin) && !is_choice_of_cluster
 }
 
 /// The key of the route for `origin`.
@@ -76,6 +78,11 @@ pub(crate) fn route_author() -> Key {
 /// The key of the latest purge of the response cache.
 pub(crate) fn cache_purge() -> Key {
     known(CACHE_PURGE.to_owned())
+}
+
+/// The key of the stored settings.
+pub(crate) fn settings() -> Key {
+    known(SETTINGS.to_owned())
 }
 
 /// The key of the notifications.

@@ -105,7 +105,9 @@ table! {
     IMAGE_PREFIX = "com.roo.image:", Plain, Roo, Copied, 8;
     /// `report`: label problems and service outages, from the holder of the lock `swarm`.
     SWARM_PREFIX = "com.roo.swarm.", Plain, Roo, Skipped, 8;
-    /// `--labels-from` and the settings for Traefik, from the node that has started with them last.
+    /// The stored settings, the change that is being applied, and the latest changes.
+    SETTINGS = "com.roo.settings", Sealed, Admin, Copied, 10;
+    /// The other proxies whose labels need no consent. Until there is `SETTINGS`, also `--labels-from` and the settings for Traefik.
     LABEL_SETTINGS = "com.roo.label-settings", Plain, Roo, Copied, 9;
     /// `swarm` or `<node>`: the routes of stopped services or containers, from the writer of these routes, bound to its lease.
     STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 8;

@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use super::{PLAIN_SOURCE_PREFIX, SOURCE_PREFIX};
 use crate::config::{Config, LabelSettings};
 use crate::features::routes::value;
-use crate::store::vault::Vault;
+use crate::features::settings::record::Record;
+use crate::store::vault::{ReadError, Vault};
 use crate::store::{as_seen, keys, scan_all};
 
 /// When a write is tried again while the cluster has no quorum or a lower feature level. A new cluster reaches its level within
@@ -26,7 +27,7 @@ use crate::store::{as_seen, keys, scan_all};
 const RETRY: Backoff = Backoff { first: Duration::from_millis(5), factor: 2, longest: Duration::from_secs(1) };
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The value of [`keys::LABEL_SETTINGS`].
+/// The value of [`keys::LABEL_SETTINGS`]. From feature level 10 on, its settings are in the cluster's [`Record`] instead.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
@@ -84,6 +85,7 @@ impl SourceSettings {
     pub(super) async fn run(mut self, mut snapshots: [watch::Receiver<Arc<Snapshot>>; 2]) -> Result<(), Error> {
         self.wait_for_replay().await;
         let mut changes = self.store.watch(keys::LABEL_SETTINGS);
+        let mut record_changes = self.store.watch(keys::SETTINGS);
         self.published_rules = Arc::new(self.rules_of_earlier_release().await?);
 
         let mut failures: u32 = 0;
@@ -100,6 +102,10 @@ impl SourceSettings {
             tokio::select! {
                 batch = changes.next() => match batch {
                     // A restore has replaced what this node stored.
+                    Ok(batch) => self.has_stored_own &= !batch.reset,
+                    Err(_) => return Ok(()),
+                },
+                batch = record_changes.next() => match batch {
                     Ok(batch) => self.has_stored_own &= !batch.reset,
                     Err(_) => return Ok(()),
                 },
@@ -136,21 +142,26 @@ impl SourceSettings {
 
     /// Feeds the watchers, and writes what the store lacks. `false`: the write must be tried again.
     async fn settle(&mut self) -> Result<bool, Error> {
-        let key = keys::label_settings();
-        let entry = self.store.get(&key, ReadLevel::Stale).await?;
-        let wanted = Stored::parse(entry.as_ref()).and_then(|stored| {
+        let entry = self.store.get(&keys::label_settings(), ReadLevel::Stale).await?;
+        let record = match Record::load(&self.store, &self.vault, ReadLevel::Stale).await {
+            Ok(record) => record,
+            Err(ReadError::Store(error)) => return Err(error),
+            // The node reports that as a problem, and may still receive a rotated secret.
+            Err(ReadError::Unreadable { .. }) => return Ok(false),
+        };
+
+        let changed = Stored::parse(entry.as_ref()).and_then(|stored| {
+            let stored = Stored { settings: LabelSettings::of_stored(&record.values), ..stored };
             self.publish(&stored)?;
-            Ok(Some(self.to_store(&stored)?).filter(|wanted| *wanted != stored))
+            let wanted = self.to_store(&stored)?;
+            // The key's age tells which routes an earlier release has published, so it must exist once labels are read.
+            let lacks_key = entry.is_none() && wanted != Stored::default();
+            Ok((wanted != stored || lacks_key).then_some(wanted))
         });
 
-        match wanted {
-            Ok(Some(_)) if self.store.feature_level() < keys::level::LABEL_SETTINGS => return Ok(false),
+        match changed {
             Ok(Some(wanted)) => {
-                let unchanged = as_seen(&key, entry.map(|entry| entry.mod_revision));
-                let put = Op::Put { key, value: json!(wanted).to_string().into(), lease: None };
-                let written =
-                    self.store.txn(Txn { compare: vec![unchanged], success: vec![put], ..Txn::default() }).await;
-                if !written.is_ok_and(|outcome| outcome.succeeded) {
+                if !self.write(wanted, entry.map(|entry| entry.mod_revision), record).await {
                     return Ok(false);
                 }
             }
@@ -162,6 +173,24 @@ impl SourceSettings {
         }
         self.has_stored_own = true;
         Ok(true)
+    }
+
+    /// Writes `wanted`, if the key still has the revision `seen` and the record is unchanged. Returns whether it has.
+    async fn write(&self, mut wanted: Stored, seen: Option<Revision>, mut record: Record) -> bool {
+        let mut txn = if self.store.feature_level() >= keys::level::SETTINGS {
+            std::mem::take(&mut wanted.settings).write_to(&mut record.values);
+            let Ok(txn) = record.to_txn(&self.vault) else { return false };
+            txn
+        } else if self.store.feature_level() >= keys::level::LABEL_SETTINGS {
+            Txn { compare: vec![as_seen(&keys::settings(), None)], ..Txn::default() }
+        } else {
+            return false;
+        };
+
+        let key = keys::label_settings();
+        txn.compare.push(as_seen(&key, seen));
+        txn.success.push(Op::Put { key, value: json!(wanted).to_string().into(), lease: None });
+        self.store.txn(txn).await.is_ok_and(|outcome| outcome.succeeded)
     }
 
     fn publish(&self, stored: &Stored) -> Result<(), String> {

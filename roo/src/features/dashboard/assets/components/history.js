@@ -1,4 +1,4 @@
-// Changes of routes: who, when and what, with rollback.
+// Changes of routes and settings: who, when and what, with rollback.
 
 import { dryRun, needsConsent, openReviewedForm } from "../forms/review.js";
 import { call, url } from "../lib/api.js";
@@ -22,17 +22,51 @@ function summary({ action, fields, by, via }) {
   return capitalized(what) + (via === "lease" ? " when its lease expired" : who);
 }
 
-/** The latest changes of all routes. @param {Api.Version[]} changes */
-export function changeList(changes) {
-  if (!changes.length) return empty("No changes yet", "Every change of a route appears here with its author.");
-  const item = (/** @type {Api.Version} */ change) =>
-    h(
+/** Such as `Set notify, unset trace by root`. @param {Api.SettingsChange} change */
+function settingsSummary({ set, unset, by, state }) {
+  const edits = [...Object.keys(set).map((name) => `set ${name}`), ...unset.map((name) => `unset ${name}`)];
+  const outcomes = {
+    applying: "; in progress",
+    applied: "",
+    "rolling-back": "; rolling back",
+    failed: "; rolled back",
+  };
+  return `${capitalized(edits.join(", "))} by ${author(by)}${outcomes[state]}`;
+}
+
+/** @param {Api.Version | Api.SettingsChange} change */
+function changeItem(change) {
+  if ("rule" in change) {
+    return h(
       "li",
       { key: `${change.rule} ${change.version}`, class: change.action },
       h("div.line", ruleLink(change.rule), time(change.time)),
       h("p.hint", summary(change)),
     );
-  return h("ol.timeline", changes.map(item));
+  }
+  return h(
+    "li",
+    { key: `settings ${change.id}`, class: "changed" },
+    h("div.line", h("span", "Settings"), time(change.time)),
+    h("p.hint", settingsSummary(change)),
+  );
+}
+
+/**
+ * The latest changes of all routes, and of the stored settings. Both lists are newest first.
+ * @param {Api.Version[]} versions @param {Api.SettingsChange[]} settings @param {number} limit
+ */
+export function changeList(versions, settings, limit) {
+  /** @type {(Api.Version | Api.SettingsChange)[]} */
+  const changes = [...versions];
+  // A version may have no time, so the versions keep their order.
+  for (const change of settings) {
+    const older = changes.findIndex(({ time }) => !time || Date.parse(time) < Date.parse(change.time));
+    changes.splice(older < 0 ? changes.length : older, 0, change);
+  }
+
+  if (!changes.length) return empty("No changes yet", "Every change of a route appears here with its author.");
+  return h("ol.timeline", changes.slice(0, limit).map(changeItem));
 }
 
 /** The versions of one route, newest first. @param {Api.Version[]} versions @param {Api.RouteDetails} [current] */

@@ -11,7 +11,7 @@ import { h } from "../lib/dom.js";
 import { counted } from "../lib/format.js";
 import { connection, use } from "../lib/resources.js";
 import { href, param, setParams } from "../lib/router.js";
-import { auth, mayReadAllRoutes } from "../lib/session.js";
+import { auth, isAdmin, mayReadAllRoutes } from "../lib/session.js";
 import { useNodes } from "./nodes.js";
 import { firstRoute, noRoutes } from "./routes.js";
 
@@ -24,6 +24,8 @@ const NOT_LOCKED = "Private addresses can use the API without a token. `roo api 
 export function overviewPage() {
   const attention = useAttention();
   const changes = use("/roo/v1/history?limit=30", { stored: true });
+  /** @type {Api.SettingsChange[]} */
+  const settings = (isAdmin() && use("/roo/v1/settings/changes", { stored: true }).data) || [];
   const sort = param("sort") || "requests";
   const routes = use(url`/roo/v1/routes?traffic=1&sort=${sort}&limit=${ROUTES_SHOWN}`, { slot: "top routes" });
   const order = segmented("Order", "sort", [
@@ -31,7 +33,7 @@ export function overviewPage() {
     ["errors", "Errors"],
   ]);
   const topRoutes = loaded(routes, (rows) => (rows.length ? routeTable(rows, true) : noRoutes()));
-  const recentChanges = loaded(changes, (all) => changeList(all.slice(0, CHANGES_SHOWN)));
+  const recentChanges = loaded(changes, (all) => changeList(all, settings, CHANGES_SHOWN));
   const changesCard = card("Recent changes", recentChanges);
   const topCard = card("Top routes", topRoutes, h("div.actions", h("span.hint", "last 5 min"), order));
   const isEmpty = routes.data?.length === 0 && mayReadAllRoutes();
@@ -39,7 +41,9 @@ export function overviewPage() {
     h("header.page-header", headline(attention, routes.headers), !isEmpty && rangePicker()),
     attention.data && attentionCard(attention.data),
     isEmpty ? firstRoute() : trafficCharts("", changes.data),
-    isEmpty ? Boolean(changes.data?.length) && changesCard : h("div.columns.level", topCard, changesCard),
+    isEmpty
+      ? Boolean(changes.data?.length || settings.length) && changesCard
+      : h("div.columns.level", topCard, changesCard),
     pastProblems(""),
     auth.session?.api_locked === false && notice("info", prose(NOT_LOCKED)),
   ];
