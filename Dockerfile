@@ -17,7 +17,8 @@ RUN if command -v apt-get >/dev/null; then \
       apt-get update && apt-get install --yes --no-install-recommends libc6 libgcc-s1 ca-certificates; \
     fi
 RUN ROO_COMMIT="$REVISION" RUSTC_WRAPPER=/src/misc/build/rustc-wrapper.sh cargo build --locked --profile "$PROFILE" -p roo \
- && bash misc/rootfs.sh "target/$PROFILE/roo" /rootfs \
+ && misc/build/shrink.sh "target/$PROFILE/roo" target/roo \
+ && bash misc/rootfs.sh target/roo /rootfs \
  && rm -rf target
 
 FROM ${RUNTIME_IMAGE}

@@ -9,7 +9,7 @@ IMAGE ?= roo:latest
 build: export RUSTC_WRAPPER ?= $(CURDIR)/misc/build/rustc-wrapper.sh
 build: ## Builds the optimised binary target/release/roo
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
-	misc/build/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)
+	CARGO="$(CARGO)" misc/build/shrink.sh $(BIN) $(BIN)
 
 # The training is one second of each workload of these benchmarks. Code that the training does not run is optimised for size.
 TRAINING := proxy everyday application http3 access-log policies sso tcp cache names store --names 1000 --alone --rounds 1 --seconds 1

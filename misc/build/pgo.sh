@@ -65,5 +65,5 @@ for crate in "${trained_crates[@]}"; do
   echo "PGO: $count functions of $crate are optimised as frequently called"
 done
 
-"$here/strip.sh" "$built" "$output"
+"$here/shrink.sh" "$built" "$output"
 echo "PGO: wrote $output"

@@ -4,22 +4,35 @@
 # rustc's allocator returns freed memory sooner.
 export MALLOC_CONF=narenas:1,dirty_decay_ms:1000,background_thread:true
 
+# links_with_lld RUSTC ARGUMENT...: GNU ld links for other targets, and without rustup's lld.
+links_with_lld() {
+  case "$(uname -m) $* " in
+    *" --target "[!x]* | *linker=* | *linker-features=* | *fuse-ld=*) return 1 ;;
+    x86_64*) [ -d "$("$1" --print target-libdir)/../bin/gcc-ld" ] ;;
+    *) return 1 ;;
+  esac
+}
+
+# glibc loads packed relocations since 2.36. The binary needs a glibc as new as this machine's anyway.
+loads_packed_relocations() {
+  glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) && printf 'glibc 2.36\n%s\n' "$glibc" | sort -V -C
+}
+
 case ${CARGO_CRATE_NAME:-}:${CARGO_BIN_NAME:-}:$* in
-  # Many copies of generic functions compile to the same code. lld can keep one of them, but GNU ld, which links for other
-  # targets and without rustup's lld, cannot.
   roo:roo:*opt-level=3*)
-    case "$(uname -m) $* " in
-      *" --target "[!x]* | *linker=* | *linker-features=* | *fuse-ld=*) ;;
-      x86_64*) [ ! -d "$("$1" --print target-libdir)/../bin/gcc-ld" ] || set -- "$@" -Clink-arg=-Wl,--icf=all ;;
-    esac
+    if links_with_lld "$@"; then
+      # Many copies of generic functions compile to the same code, and lld keeps one of them.
+      set -- "$@" -Clink-arg=-Wl,--icf=all
+      ! loads_packed_relocations || set -- "$@" -Clink-arg=-Wl,-z,pack-relative-relocs
+    fi
     ;;
 esac
 
-# Compiling roo-proxy takes 2.2 GB, and several other crates and dependencies up to 1 GB.
-# This lock makes roo-proxy compile alone, so that a build with two jobs fits in 3 GB in whatever order cargo picks.
+# Compiling roo-proxy or roo-acme takes about 2 GB, and several other crates and dependencies up to 1.4 GB.
+# This lock makes those two compile alone, so that a build with two jobs fits in 3 GB in whatever order cargo picks.
 case ${CARGO_CRATE_NAME:-} in
   '') exec "$@" ;;
-  roo_proxy) mode=--exclusive ;;
+  roo_proxy | roo_acme) mode=--exclusive ;;
   *) mode=--shared ;;
 esac
 command -v flock >/dev/null || exec "$@"

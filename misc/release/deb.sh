@@ -51,7 +51,8 @@ version=$("$roo" version | awk '{ print $2 }')
 # The commit time makes a package of a later commit an upgrade. The file's name lacks it, so that its URL follows from the tag.
 stamp=$(TZ=UTC git -C "$here" log -1 --format=%cd --date=format-local:%Y%m%d%H%M%S 2>/dev/null || true)
 architecture=$(dpkg --print-architecture)
-glibc=$(objdump -p "$roo" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)
+# glibc loads packed relocations (DT_RELR) since 2.36.
+glibc=$(objdump -p "$roo" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p; s/.* GLIBC_ABI_DT_RELR$/2.36/p' | sort -V | tail -n 1)
 
 install -m 755 "$here"/misc/deb/{postinst,prerm,postrm} "$root/DEBIAN"
 echo /etc/logrotate.d/roo >"$root/DEBIAN/conffiles"

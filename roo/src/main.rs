@@ -1,5 +1,4 @@
-//! The binary. The program is a library, so that `make build` can optimise it for size and still run LTO at level 3: see
-//! `misc/build/rustc-wrapper.sh`.
+//! The binary. The program is a library, so that its compilation ends before the link-time optimisation starts.
 
 fn main() -> std::process::ExitCode {
     roo::main()

@@ -51,5 +51,5 @@ until init=$(pgrep --parent "$machine" --exact systemd) && inside systemctl is-a
   fi
   sleep 0.5
 done
-inside systemd-run --quiet --wait --pipe --setenv HOME=/root --setenv "ROO_IMAGE_BYTES_MAX=${ROO_IMAGE_BYTES_MAX:-110000000}" \
+inside systemd-run --quiet --wait --pipe --setenv HOME=/root --setenv "ROO_IMAGE_BYTES_MAX=${ROO_IMAGE_BYTES_MAX:-100000000}" \
   /opt/new/source/tests/shipped/machine.sh "${@:4}" </dev/null 2>&1 | cat
