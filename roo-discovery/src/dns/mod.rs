@@ -1,5 +1,6 @@
 //! An authoritative DNS server for the zone `roo.`, over UDP and TCP.
 
+mod answers;
 mod response;
 mod zone;
 

@@ -4,14 +4,13 @@ use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, Re
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::BinDecodable;
 
-use super::zone::{self, Lookup, Zone};
+use super::answers;
+use super::zone::{self, Lookup, Records, Zone};
 
 /// The largest UDP response: it passes any path without fragmentation.
 const UDP_BYTES_MAX: u16 = 1232;
 /// A random selection of this many records stands for a larger service.
 const ANSWERS_MAX: usize = 1000;
-/// The size of an A record with a compressed name.
-const RECORD_BYTES_MIN: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
@@ -29,24 +28,25 @@ pub(super) fn respond(query: &[u8], is_allowed: bool, transport: Transport, zone
         (Transport::Udp, Some(query)) => query.max_payload().min(UDP_BYTES_MAX),
         _ => u16::MAX,
     });
-    // One more than can fit shows that the response is truncated.
-    let answers_max = ANSWERS_MAX.min(bytes_max / RECORD_BYTES_MIN + 1);
 
-    let code =
-        query.map_or(ResponseCode::FormErr, |query| answer(&query, is_allowed, zone, answers_max, &mut response));
+    let answers = query.ok_or(ResponseCode::FormErr).and_then(|query| answer(&query, is_allowed, zone, &mut response));
+    let code = *answers.as_ref().err().unwrap_or(&ResponseCode::NoError);
     response.metadata.response_code = code;
     metrics::counter!("roo_dns_queries_total", "code" => code_name(code)).increment(1);
-    encode(response, transport, bytes_max)
+
+    match answers {
+        Ok(answers) => answers::encode(&response, answers.take(ANSWERS_MAX), bytes_max, transport == Transport::Udp),
+        Err(_) => response.to_vec().ok(),
+    }
 }
 
-/// Fills the sections of `response`.
-fn answer(
+/// Fills the other sections of `response`. The error is the code of a response without answers, which may be `NoError`.
+fn answer<'a>(
     query: &Message,
     is_allowed: bool,
-    zone: &Zone<'_>,
-    answers_max: usize,
+    zone: &'a Zone<'_>,
     response: &mut Message,
-) -> ResponseCode {
+) -> Result<Records<'a>, ResponseCode> {
     if let Some(asked) = &query.edns {
         let mut edns = Edns::new();
         // RFC 3225, section 3.
@@ -56,63 +56,38 @@ fn answer(
     }
 
     if query.metadata.op_code != OpCode::Query {
-        return ResponseCode::NotImp;
+        return Err(ResponseCode::NotImp);
     }
-    let [question] = query.queries.as_slice() else { return ResponseCode::FormErr };
+    let [question] = query.queries.as_slice() else { return Err(ResponseCode::FormErr) };
     response.queries.push(question.clone());
     if query.version() > 0 {
-        return ResponseCode::BADVERS;
+        return Err(ResponseCode::BADVERS);
     }
 
     let is_transfer = matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR);
     if !is_allowed || is_transfer || !matches!(question.query_class(), DNSClass::IN | DNSClass::ANY) {
-        return ResponseCode::Refused;
+        return Err(ResponseCode::Refused);
     }
 
-    let (code, mut found) = match zone.lookup(question.name(), question.query_type(), answers_max) {
-        Lookup::Found(found) => (ResponseCode::NoError, found),
-        Lookup::NoSuchName => (ResponseCode::NXDomain, Vec::new()),
-        Lookup::OutsideZone => return ResponseCode::Refused,
+    let code = match zone.lookup(question.name(), question.query_type()) {
+        Lookup::Found(records) => {
+            let mut records = records.peekable();
+            if records.peek().is_some() {
+                response.metadata.authoritative = true;
+                return Ok(Box::new(records));
+            }
+            ResponseCode::NoError
+        }
+        Lookup::NoSuchName => ResponseCode::NXDomain,
+        Lookup::OutsideZone => return Err(ResponseCode::Refused),
     };
-    if found.is_empty() && !zone.is_loaded {
-        return ResponseCode::ServFail;
+    if !zone.is_loaded {
+        return Err(ResponseCode::ServFail);
     }
 
     response.metadata.authoritative = true;
-    if found.is_empty() {
-        response.authorities.push(zone::soa());
-    }
-    // Most clients use the first record.
-    fastrand::shuffle(&mut found);
-    response.answers = found.into_iter().map(|data| zone::record(question.name().clone(), data)).collect();
-    code
-}
-
-/// Encodes as many answers as fit, and the addresses of SRV targets if all of them fit too.
-fn encode(mut response: Message, transport: Transport, bytes_max: usize) -> Option<Vec<u8>> {
-    let count = response.answers.len();
-    response.answers.truncate(bytes_max / RECORD_BYTES_MIN);
-    for glue in response.answers.iter().filter_map(|record| zone::glue(&record.data)) {
-        if !response.additionals.iter().any(|known| known.data == glue.data) {
-            response.additionals.push(glue);
-        }
-    }
-    loop {
-        response.metadata.truncation = transport == Transport::Udp && response.answers.len() < count;
-        let bytes = response.to_vec().ok()?;
-        // The encoder itself truncates at 65535 bytes.
-        let is_complete = Header::from_bytes(&bytes).ok()?.metadata.truncation == response.metadata.truncation;
-        if bytes.len() <= bytes_max && is_complete {
-            return Some(bytes);
-        }
-        if !response.additionals.is_empty() {
-            response.additionals.clear();
-        } else if response.answers.is_empty() {
-            return None;
-        } else {
-            response.answers.truncate(response.answers.len() * 3 / 4);
-        }
-    }
+    response.authorities.push(zone::soa());
+    Err(code)
 }
 
 fn code_name(code: ResponseCode) -> &'static str {

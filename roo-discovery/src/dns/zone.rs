@@ -1,8 +1,9 @@
 //! The zone `roo.`: which names exist, and their records. Pure.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use foldhash::HashMap;
 use hickory_proto::rr::rdata::{NS, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
@@ -10,7 +11,7 @@ use crate::registry::{Group, Snapshot};
 use crate::{Host, Instance};
 
 /// Seconds that a resolver may cache any answer, including a negative one.
-const TTL: u32 = 1;
+pub(super) const TTL: u32 = 1;
 
 /// The data that queries are answered from.
 pub(super) struct Zone<'a> {
@@ -24,27 +25,32 @@ pub(super) struct Zone<'a> {
     pub(super) is_loaded: bool,
 }
 
+/// Each record is built when it is taken.
+pub(super) type Records<'a> = Box<dyn Iterator<Item = RData> + 'a>;
+
 /// The result of a query.
-pub(super) enum Lookup {
+pub(super) enum Lookup<'a> {
     /// The name exists. It may have no records of the type.
-    Found(Vec<RData>),
+    Found(Records<'a>),
     NoSuchName,
     OutsideZone,
 }
 
 impl Zone<'_> {
-    /// For a service, it draws at most `records_max` records at random.
-    pub(super) fn lookup(&self, name: &Name, kind: RecordType, records_max: usize) -> Lookup {
+    /// For a service, the records come in random order, because most clients use the first.
+    pub(super) fn lookup(&self, name: &Name, kind: RecordType) -> Lookup<'_> {
         let labels: Vec<String> =
             name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         let records = match labels.as_slice() {
             ["roo"] => Some(vec![soa_data(), RData::NS(NS(constant_name("roo.")))]),
             ["service" | "node" | "addr", "roo"] | ["_tcp", "service", "roo"] => Some(Vec::new()),
-            [service, "service", "roo"] => self.service(service, kind, records_max),
+            [service, "service", "roo"] => return self.service(service, kind),
             // The form of RFC 2782.
             [service, "_tcp", "service", "roo"] => {
-                service.strip_prefix('_').and_then(|service| self.service(service, RecordType::SRV, records_max))
+                let Some(service) = service.strip_prefix('_') else { return Lookup::NoSuchName };
+                let has_records = matches!(kind, RecordType::SRV | RecordType::ANY);
+                return self.service(service, if has_records { RecordType::SRV } else { RecordType::NULL });
             }
             [address, "addr", "roo"] => parse_address(address).map(|ip| vec![address_data(ip)]),
             [host @ .., "node", "roo"] => self.host(&host.join(".")),
@@ -53,11 +59,11 @@ impl Zone<'_> {
         };
         let Some(mut records) = records else { return Lookup::NoSuchName };
         records.retain(|data| kind == RecordType::ANY || data.record_type() == kind);
-        Lookup::Found(records)
+        Lookup::Found(Box::new(records.into_iter()))
     }
 
-    fn service(&self, service: &str, kind: RecordType, records_max: usize) -> Option<Vec<RData>> {
-        let addresses = self.snapshot.addresses(service)?;
+    fn service(&self, service: &str, kind: RecordType) -> Lookup<'_> {
+        let Some(addresses) = self.snapshot.addresses(service) else { return Lookup::NoSuchName };
         let groups: &[Group] = match kind {
             RecordType::SRV => &addresses.by_host_and_port,
             RecordType::A => &addresses.by_ip[..addresses.ipv6_start],
@@ -67,11 +73,11 @@ impl Zone<'_> {
         };
 
         let healthy = shuffled(groups).filter_map(|group| group.iter().rfind(|instance| self.is_healthy(instance)));
-        let records = healthy.filter_map(|instance| match kind {
+        let records = healthy.filter_map(move |instance| match kind {
             RecordType::SRV => srv_data(instance),
             _ => ip(instance).map(address_data),
         });
-        Some(records.take(records_max).collect())
+        Lookup::Found(Box::new(records))
     }
 
     fn is_healthy(&self, instance: &Instance) -> bool {
@@ -103,7 +109,7 @@ impl Zone<'_> {
 
 /// The items in random order, at a constant cost for each that is taken: a Fisher-Yates shuffle that stores only its swaps.
 fn shuffled<T>(items: &[T]) -> impl Iterator<Item = &T> {
-    let mut swapped = HashMap::new();
+    let mut swapped = HashMap::default();
     (0..items.len()).map(move |next| {
         let displaced = swapped.remove(&next).unwrap_or(next);
         let drawn = fastrand::usize(next..items.len());
@@ -112,21 +118,14 @@ fn shuffled<T>(items: &[T]) -> impl Iterator<Item = &T> {
     })
 }
 
-pub(super) fn record(name: Name, data: RData) -> Record {
-    Record::from_rdata(name, TTL, data)
-}
-
 /// The record that accompanies a negative answer (RFC 2308).
 pub(super) fn soa() -> Record {
-    record(constant_name("roo."), soa_data())
+    Record::from_rdata(constant_name("roo."), TTL, soa_data())
 }
 
 /// The address of the target of an SRV record, if it is in this zone.
-pub(super) fn glue(data: &RData) -> Option<Record> {
-    let RData::SRV(srv) = data else { return None };
-    let name = srv.target.to_ascii();
-    let ip = parse_address(name.strip_suffix(".addr.roo.")?)?;
-    Some(record(srv.target.clone(), address_data(ip)))
+pub(super) fn address_of(target: &Name) -> Option<RData> {
+    parse_address(target.to_ascii().strip_suffix(".addr.roo.")?).map(address_data)
 }
 
 fn soa_data() -> RData {
@@ -189,7 +188,8 @@ mod tests {
     fn count(snapshot: &Snapshot, kind: RecordType, records_max: usize) -> usize {
         let unhealthy = BTreeSet::from(["10.0.0.1:80".parse().unwrap()]);
         let zone = Zone { snapshot, checked: snapshot, unhealthy: &unhealthy, is_loaded: true };
-        let records = zone.service("shop", kind, records_max).unwrap();
+        let Lookup::Found(records) = zone.service("shop", kind) else { panic!("no such service") };
+        let records: Vec<RData> = records.take(records_max).collect();
         assert_eq!(records.iter().map(ToString::to_string).collect::<BTreeSet<_>>().len(), records.len());
         records.len()
     }

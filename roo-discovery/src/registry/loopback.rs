@@ -13,17 +13,23 @@ use crate::{HostRecord, Record};
 const UNROUTED_V4: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 0);
 const UNROUTED_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 0);
 
-impl Registry {
-    /// All records, as a caller at this address needs them.
-    pub fn snapshot_for(&self, caller: IpAddr) -> Snapshot {
-        let mut snapshot = self.snapshot();
-        if !self.hides_loopback_from(caller) {
-            return snapshot;
+/// A snapshot in which this address of the machine stands for loopback.
+pub(super) struct Translated {
+    machine_address: Option<IpAddr>,
+    snapshot: Snapshot,
+}
+
+impl Snapshot {
+    /// It is kept, because DNS would otherwise sort the instances of a service again for each query.
+    fn translated(&self, machine_address: Option<IpAddr>) -> Snapshot {
+        let mut kept = self.for_other_machines.lock();
+        if let Some(kept) = kept.as_ref().filter(|kept| kept.machine_address == machine_address) {
+            return kept.snapshot.clone();
         }
 
-        let hosts: Vec<_> =
-            snapshot.loopback_hosts().map(|host| without_loopback(host, default_route_address)).collect();
-        for host in hosts {
+        let mut snapshot = self.clone();
+        snapshot.for_other_machines = Default::default();
+        for host in self.loopback_hosts().map(|host| without_loopback(host, || machine_address)) {
             for instance in host.instances() {
                 let record = Record::from(instance);
                 snapshot.set(&record.id(), Some(record), true);
@@ -31,7 +37,16 @@ impl Registry {
             let record = Record::from(host);
             snapshot.set(&record.id(), Some(record), false);
         }
+        *kept = Some(Translated { machine_address, snapshot: snapshot.clone() });
         snapshot
+    }
+}
+
+impl Registry {
+    /// All records, as a caller at this address needs them.
+    pub fn snapshot_for(&self, caller: IpAddr) -> Snapshot {
+        let snapshot = self.snapshot();
+        if self.hides_loopback_from(caller) { snapshot.translated(default_route_address()) } else { snapshot }
     }
 
     /// One record, as a caller at this address needs it.

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::addresses::Addresses;
+use super::loopback::Translated;
 use crate::{Address, HostName, HostRecord, Instance, InstanceId, Label, Labels, Record, RecordId, ServiceName, State};
 
 type InstanceMap = RedBlackTreeMapSync<InstanceId, Arc<Instance>>;
@@ -42,6 +44,8 @@ pub struct Snapshot {
     derived: RedBlackTreeSetSync<RecordId>,
     /// The hosts that reach the cluster over loopback.
     on_loopback: RedBlackTreeSetSync<HostName>,
+    /// This snapshot for callers on other machines, computed on first use. Each change replaces the cell.
+    pub(super) for_other_machines: Arc<Mutex<Option<Translated>>>,
 }
 
 impl Snapshot {
@@ -160,6 +164,7 @@ impl Snapshot {
     }
 
     pub(crate) fn set(&mut self, id: &RecordId, record: Option<Record>, is_derived: bool) {
+        self.for_other_machines = Arc::default();
         if is_derived {
             self.derived.insert_mut(id.clone());
         } else if self.is_derived(id) {

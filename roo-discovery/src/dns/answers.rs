@@ -1,0 +1,146 @@
+//! Adds the answers to an encoded response, one after the other, until it is full.
+//!
+//! hickory's `Message` needs all its records in advance, and searches for each name to compress it. All answers have the name of
+//! the question, so they are written here with a pointer to that.
+
+use std::collections::BTreeSet;
+
+use hickory_proto::op::{Header, Message};
+use hickory_proto::rr::{DNSClass, RData};
+use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
+
+use super::zone::{self, TTL};
+
+/// The question follows the header, and starts with its name.
+const QUESTION_OFFSET: u16 = 12;
+/// The two highest bits mark a name as a pointer to an earlier one (RFC 1035, 4.1.4).
+const POINTER: u16 = 0xc000;
+
+/// Encodes `response` with as many `answers` as fit, and the addresses of SRV targets if all of them fit too.
+///
+/// It takes one answer more than it sends, which shows that the response is incomplete. `marks_truncation` then sets the TC flag.
+pub(super) fn encode(
+    response: &Message,
+    answers: impl Iterator<Item = RData>,
+    bytes_max: usize,
+    marks_truncation: bool,
+) -> Option<Vec<u8>> {
+    let mut bytes = response.to_vec().ok()?;
+    let mut header = Header::from_bytes(&bytes).ok()?;
+    let question_bytes = response.queries.first()?.to_bytes().ok()?.len();
+    let edns = bytes.split_off(usize::from(QUESTION_OFFSET) + question_bytes);
+    let bytes_max = bytes_max - edns.len();
+
+    let mut targets = BTreeSet::new();
+    let mut is_complete = true;
+    for data in answers {
+        let start = bytes.len();
+        bytes.extend((POINTER | QUESTION_OFFSET).to_be_bytes());
+        // The encoder fails beyond 65535 bytes.
+        if append_record(&mut bytes, &data).is_none() || bytes.len() > bytes_max {
+            bytes.truncate(start);
+            is_complete = false;
+            break;
+        }
+        header.counts.answers += 1;
+        if let RData::SRV(srv) = data {
+            targets.insert(srv.target);
+        }
+    }
+    header.metadata.truncation = marks_truncation && !is_complete;
+
+    let answers_end = bytes.len();
+    let mut addresses = 0;
+    for (target, data) in targets.iter().filter(|_| is_complete).filter_map(|it| Some((it, zone::address_of(it)?))) {
+        let appended = append(&mut bytes, target).and_then(|()| append_record(&mut bytes, &data));
+        addresses += 1;
+        if appended.is_none() || bytes.len() > bytes_max {
+            bytes.truncate(answers_end);
+            addresses = 0;
+            break;
+        }
+    }
+    header.counts.additionals += addresses;
+
+    bytes.extend(edns);
+    header.emit(&mut BinEncoder::new(&mut bytes)).ok()?;
+    Some(bytes)
+}
+
+/// Appends what follows the name of a record (RFC 1035, 4.1.3).
+fn append_record(bytes: &mut Vec<u8>, data: &RData) -> Option<()> {
+    bytes.extend(u16::from(data.record_type()).to_be_bytes());
+    bytes.extend(u16::from(DNSClass::IN).to_be_bytes());
+    bytes.extend(TTL.to_be_bytes());
+
+    let length_offset = bytes.len();
+    bytes.extend([0; 2]);
+    append(bytes, data)?;
+    let length = u16::try_from(bytes.len() - length_offset - 2).ok()?;
+    bytes[length_offset..][..2].copy_from_slice(&length.to_be_bytes());
+    Some(())
+}
+
+fn append(bytes: &mut Vec<u8>, part: &impl BinEncodable) -> Option<()> {
+    let offset = u32::try_from(bytes.len()).ok()?;
+    part.emit(&mut BinEncoder::with_offset(bytes, offset)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::net::Ipv4Addr;
+
+    use hickory_proto::op::{Edns, Query};
+    use hickory_proto::rr::rdata::SRV;
+    use hickory_proto::rr::{Name, RecordType};
+
+    use super::*;
+
+    fn address(number: u16) -> RData {
+        RData::A(Ipv4Addr::from(u32::from(number)).into())
+    }
+
+    fn service(number: u16) -> RData {
+        let target = format!("10-0-{}-{}.addr.roo.", number / 256, number % 256);
+        RData::SRV(SRV::new(1, 1, 80, Name::from_ascii(target).unwrap()))
+    }
+
+    /// The decoded response, and how many records were built for it.
+    fn respond(record: fn(u16) -> RData, instances: u16, bytes_max: usize) -> (Message, usize) {
+        let name = Name::from_ascii("shop.service.roo.").unwrap();
+        let mut response = Message::query().into_response();
+        response.queries.push(Query::query(name.clone(), RecordType::ANY));
+        response.edns = Some(Edns::new());
+
+        let mut built = 0;
+        let answers = (0..instances).map(record).inspect(|_| built += 1);
+        let bytes = encode(&response, answers, bytes_max, true).unwrap();
+        assert!(bytes.len() <= bytes_max);
+
+        let response = Message::from_vec(&bytes).unwrap();
+        assert!(response.edns.is_some());
+        assert!(response.answers.iter().zip(0..).all(|(it, number)| it.name == name && it.data == record(number)));
+        (response, built)
+    }
+
+    #[test]
+    fn a_response_builds_one_record_more_than_it_sends() {
+        for record in [address, service] {
+            for (instances, bytes_max) in [(350, 512), (350, 1232), (10_000, 1232), (10_000, 65_535)] {
+                let (response, built) = respond(record, instances, bytes_max);
+                assert!(response.metadata.truncation && response.additionals.is_empty());
+                assert_eq!(built, response.answers.len() + 1);
+            }
+        }
+    }
+
+    #[test]
+    fn the_addresses_of_targets_are_sent_only_if_all_fit() {
+        for (instances, addresses) in [(3, 3), (10, 0)] {
+            let (response, _) = respond(service, instances, 512);
+            assert!(!response.metadata.truncation);
+            assert_eq!((response.answers.len(), response.additionals.len()), (usize::from(instances), addresses));
+        }
+    }
+}
