@@ -340,6 +340,9 @@ pub struct LabelRoute {
     pub settings: Vec<Setting>,
     /// The label that asks for the origin.
     pub label: String,
+    /// Roo's own label for the origin, if `label` is the rule of a Traefik router.
+    #[serde(skip)]
+    pub replaced_label: Option<String>,
     /// The label that names the destinations; that of the origin where none does.
     pub to_label: String,
     /// Set while the user's consent is awaited, if that proxy may have protected the route in a way that Roo cannot see.

@@ -30,7 +30,7 @@ pub(super) fn attribute<'a>(
         let name = group.name().unwrap_or_default();
         // The further routes of a router end with `--2` and so on.
         if let Some(label) = routers.get(name).or_else(|| routers.get(name.rsplit_once("--")?.0)) {
-            (*label).clone_into(&mut route.label);
+            route.replaced_label = Some(std::mem::replace(&mut route.label, (*label).to_owned()));
         }
     }
 }

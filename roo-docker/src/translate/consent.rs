@@ -75,11 +75,21 @@ impl Consent {
     #[must_use]
     pub fn implied_by(&self, services: &[Service]) -> BTreeSet<OtherProxy> {
         let routes = services.iter().flat_map(|service| service.routes.iter().map(move |route| (service, route)));
-        let implied = routes.filter_map(|(service, route)| {
-            let proxy = route.needs_consent.filter(|proxy| self.awaited.contains(proxy))?;
-            self.published.contains(&(service.name.clone(), route.key().parse().ok()?)).then_some(proxy)
-        });
-        implied.collect()
+        let mut published = BTreeSet::new();
+        let mut has_published_host = BTreeSet::new();
+        let mut has_unpublished = BTreeSet::new();
+        for (service, route) in routes {
+            let Some(proxy) = route.needs_consent.filter(|proxy| self.awaited.contains(proxy)) else { continue };
+            if route.key().parse().is_ok_and(|key| self.published.contains(&(service.name.clone(), key))) {
+                published.insert(proxy);
+                has_published_host.extend((!route.is_of_router()).then_some(proxy));
+            } else {
+                has_unpublished.insert(proxy);
+            }
+        }
+
+        // 0.12.0 has published the routers for a part of a host without consent. They must not open the routers that it closed.
+        &(&published - &has_unpublished) | &has_published_host
     }
 
     /// Closes the translated routes that wait for the user's consent, and reports their services.
@@ -89,8 +99,7 @@ impl Consent {
         }
 
         for service in services.iter_mut() {
-            let Some(added) = translation.labels.get(&service.name) else { continue };
-            for route in service.routes.iter_mut().filter(|route| added.contains_key(&route.label)) {
+            for route in service.routes.iter_mut().filter(|route| translation.has_added(&service.name, route)) {
                 route.needs_consent = consent_needed(route);
             }
         }
@@ -126,5 +135,51 @@ fn consent_needed(route: &LabelRoute) -> Option<OtherProxy> {
         (!has_access_label).then_some(OtherProxy::NginxProxy)
     } else {
         Some(OtherProxy::Traefik)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::translate::tests::service;
+    use crate::translate::{LabelSources, read_labels};
+
+    const HOST: &str = "r.site.rule=Host(`a.example`)";
+    const PATH: &str = "r.part.rule=Host(`b.example`) && PathPrefix(`/api/`)";
+
+    /// The hosts with an open route. An earlier release has published those in `published`.
+    fn open_hosts(lines: &[&str], published: &[&str]) -> Vec<String> {
+        let descriptions = vec![service("web", lines)];
+        let mut sources = LabelSources { traefik: true, ..LabelSources::default() };
+        let (services, _) = read_labels(descriptions.clone(), &sources);
+        assert!(!services[0].routes.is_empty(), "{lines:?}");
+
+        let known = services[0].routes.iter().filter(|route| published.contains(&route.host.as_str()));
+        let published = Arc::new(known.map(|route| ("web".to_owned(), route.key().parse().unwrap())).collect());
+        sources.consent = Consent { awaited: [OtherProxy::Traefik].into(), published };
+
+        let (services, _) = read_labels(descriptions, &sources);
+        let open = services[0].routes.iter().filter(|route| route.settings.iter().all(|it| it.field != CLOSED));
+        Vec::from_iter(open.map(|route| route.host.clone()).collect::<BTreeSet<_>>())
+    }
+
+    #[test]
+    fn a_router_for_a_part_of_a_host_waits_too() {
+        for lines in [
+            &[HOST][..],
+            &[PATH],
+            &["r.part.rule=Host(`b.example`) && Method(`POST`)"],
+            &[PATH, "r.part.middlewares=tls", "m.tls.redirectscheme.scheme=https"],
+        ] {
+            assert_eq!(open_hosts(lines, &[]), [""; 0], "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn such_a_router_counts_as_consent_only_if_no_other_was_closed() {
+        assert_eq!(open_hosts(&[PATH], &["b.example"]), ["b.example"]);
+        assert_eq!(open_hosts(&[HOST, PATH], &["b.example"]), [""; 0]);
+        assert_eq!(open_hosts(&[HOST, PATH], &["a.example"]), ["a.example", "b.example"]);
     }
 }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DraftRoute, Fields, Protocol, Translation};
 use crate::labels::guards;
-use crate::snapshot::{LabelRoute, Service, Setting, SettingValue};
+use crate::snapshot::{Service, Setting, SettingValue};
 
 /// A protected route's origin, path prefix and protecting labels.
 type Protected = (String, String, Fields);
@@ -45,10 +45,7 @@ pub(super) fn opt_out<'a>(routes: impl Iterator<Item = &'a mut DraftRoute>) {
 /// Adds `translated` to the HTTP routes that come from the labels of `translation`.
 pub(super) fn mark_translated(services: &mut [Service], translation: &Translation) {
     for service in services {
-        let Some(added) = translation.labels.get(&service.name) else { continue };
-        // The `label` of a path route is the rule of its Traefik router, which Roo has not added.
-        let is_added = |route: &LabelRoute| added.contains_key(&route.label) || added.contains_key(&route.to_label);
-        let translated = service.routes.iter_mut().filter(|route| is_added(route));
+        let translated = service.routes.iter_mut().filter(|route| translation.has_added(&service.name, route));
 
         for route in translated.filter(|route| matches!(route.scheme.as_str(), "http" | "https")) {
             let label = route.label.clone();

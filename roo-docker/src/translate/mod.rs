@@ -18,7 +18,7 @@ pub use traefik::transports::Transports;
 
 use crate::labels::description::Description;
 use crate::labels::{conflicts, limits};
-use crate::snapshot::{Problem, ProblemKind, Service, Severity};
+use crate::snapshot::{LabelRoute, Problem, ProblemKind, Service, Severity};
 
 /// Which other proxies' settings are read besides Roo's own labels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -70,6 +70,14 @@ pub struct Translation {
     pub labels: BTreeMap<String, BTreeMap<String, String>>,
     /// What cannot be translated, by service and label.
     pub problems: Vec<Problem>,
+}
+
+impl Translation {
+    /// Whether a route of this service comes from the added labels.
+    fn has_added(&self, service: &str, route: &LabelRoute) -> bool {
+        let label = route.replaced_label.as_ref().unwrap_or(&route.label);
+        self.labels.get(service).is_some_and(|added| added.contains_key(label))
+    }
 }
 
 /// Adds to each service the `roo.*` labels that its other labels amount to. Its own `roo.*` labels win.
