@@ -32,7 +32,7 @@ use crate::engine::model::{ContainerEvent, Endpoint, OwnContainer, OwnService, c
 use crate::engine::tls::{Tls, TlsError};
 use crate::engine::transport::{Transport, TransportError};
 use crate::engine::updates::UpdateStatus;
-use crate::labels::description::Description;
+use crate::labels::description::{Description, fingerprint};
 use crate::snapshot::Exposed;
 
 /// Why the engine told us nothing.
@@ -75,11 +75,14 @@ pub(crate) enum Which<'a> {
 }
 
 /// The services of a swarm. The maps are by their ids.
+#[derive(Clone, Default)]
 pub(crate) struct ListedServices {
     pub(crate) descriptions: Vec<Description>,
     pub(crate) statuses: BTreeMap<String, UpdateStatus>,
     /// The image that a new task would run.
     pub(crate) next_images: BTreeMap<String, String>,
+    /// A fingerprint of the spec without its labels. Swarm changes no task while it stays the same.
+    pub(crate) task_specs: BTreeMap<String, u64>,
 }
 
 impl Engine {
@@ -115,20 +118,29 @@ impl Engine {
         }
     }
 
-    /// All services of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
-    pub(crate) async fn services(&self) -> Result<ListedServices, EngineError> {
+    /// The services with these IDs, or all of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
+    pub(crate) async fn services(&self, ids: Option<&BTreeSet<String>>) -> Result<ListedServices, EngineError> {
+        let ids = ids.map(|ids| Vec::from_iter(ids.iter().map(String::as_str)));
+        let query = ids.map(|ids| format!("?filters={}", Which::Ids(&ids).filters())).unwrap_or_default();
+
         // Each is read for itself: one that is odd must not hide the others.
         let listed: Vec<Value> =
-            self.get("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
+            self.get("list services", &format!("/services{query}")).await.map_err(|error| self.without_swarm(error))?;
         let status = |service: &Value| Some((service["ID"].as_str()?.to_owned(), UpdateStatus::of(service)?));
         let image = |service: &Value| {
             let image = model::task::TaskImage::from(service["Spec"]["TaskTemplate"].clone());
             Some((service["ID"].as_str()?.to_owned(), image.0))
         };
+        let task_spec = |service: &Value| {
+            let mut spec = service["Spec"].clone();
+            spec.as_object_mut()?.remove("Labels");
+            Some((service["ID"].as_str()?.to_owned(), fingerprint(&spec)))
+        };
         Ok(ListedServices {
             descriptions: listed.iter().filter_map(Description::of).collect(),
             statuses: listed.iter().filter_map(status).collect(),
             next_images: listed.iter().filter_map(image).collect(),
+            task_specs: listed.iter().filter_map(task_spec).collect(),
         })
     }
 
@@ -273,14 +285,15 @@ impl Engine {
         self.bounded("inspect a network", CALL_TIMEOUT, self.docker.inspect_network(network, options))
     }
 
-    /// One item for each change of a service or a node. Ends with the connection or at the first undecodable event.
-    pub(crate) fn events(&self) -> impl Stream<Item = Result<(), EngineError>> {
+    /// For each change of a service its ID, and `None` for that of a node. Ends with the connection or at the first undecodable
+    /// event.
+    pub(crate) fn events(&self) -> impl Stream<Item = Result<Option<String>, EngineError>> {
         let only = |value: &str| vec![value.to_owned()];
         let kinds = vec!["service".to_owned(), "node".to_owned()];
         let filters = HashMap::from([("scope", only("swarm")), ("type", kinds)]);
         let options = EventsOptionsBuilder::new().filters(&filters).build();
         let refined = |error| self.without_swarm(refine(&self.host, "send events", error));
-        self.docker.events(Some(options)).map(move |event| event.map(drop).map_err(refined))
+        self.docker.events(Some(options)).map(move |event| event.map(service_of).map_err(refined))
     }
 
     /// What happens to containers of this engine, and in which networks they are. Ends as [`events`](Self::events) does.
@@ -408,6 +421,10 @@ fn refine(host: &str, call: &'static str, error: BollardError) -> EngineError {
     }
 }
 
+fn service_of(event: models::EventMessage) -> Option<String> {
+    event.actor?.id.filter(|id| event.typ == Some(models::EventMessageTypeEnum::SERVICE) && !id.is_empty())
+}
+
 fn container_event(event: models::EventMessage) -> ContainerEvent {
     let actor = event.actor.unwrap_or_default();
     ContainerEvent {
@@ -476,7 +493,7 @@ const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 const NOT_A_MANAGER: &str = "not a swarm manager";
 
 /// Services that are named in a question about tasks.
-const SERVICES_NAMED_MAX: usize = 20;
+pub(crate) const SERVICES_NAMED_MAX: usize = 20;
 
 /// For a whole answer; listing thousands of services takes well under a second.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

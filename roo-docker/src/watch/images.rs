@@ -10,7 +10,7 @@ use crate::labels::description::Description;
 use crate::snapshot::Exposed;
 use crate::watch::config::Config;
 
-/// Answers that can't change: those about images named by their digest.
+/// What the engine has said about the images of services.
 #[derive(Debug, Default)]
 pub(crate) struct Images {
     known: BTreeMap<String, Exposed>,
@@ -31,19 +31,23 @@ impl Images {
         let unknown = wanted.into_iter().filter(|image| !self.known.contains_key(image));
         let ask = |image: String| async { (engine.exposed(&image).await, image) };
         let fresh: Vec<(Exposed, String)> = stream::iter(unknown).map(ask).buffer_unordered(AT_ONCE).collect().await;
-        let mut seen = self.known.clone();
-        seen.extend(fresh.into_iter().map(|(exposed, image)| (image, exposed)));
+        self.known.extend(fresh.into_iter().map(|(exposed, image)| (image, exposed)));
         for description in descriptions.iter_mut().filter(|one| one.wants_image()) {
-            description.ports.exposed = match (seen.get(&description.image), told.get(&description.image)) {
+            description.ports.exposed = match (self.known.get(&description.image), told.get(&description.image)) {
                 (Some(Exposed::Unknown(_)), Some(ports)) => Exposed::Ports(ports.clone()),
                 (exposed, _) => exposed.cloned().unwrap_or_default(),
             };
         }
-        let lasting =
-            |(image, exposed): &(&String, &Exposed)| image.contains("@sha256:") && matches!(exposed, Exposed::Ports(_));
-        let lasting = seen.iter().filter(lasting);
-        self.known = lasting.map(|(image, exposed)| (image.clone(), exposed.clone())).collect();
-        seen
+        self.known.clone()
+    }
+
+    /// Has the images of these services asked about again, unless a digest shows that the answer cannot change.
+    pub(crate) fn ask_again(&mut self, descriptions: &[Description]) {
+        for Description { image, .. } in descriptions {
+            if !image.contains("@sha256:") || !matches!(self.known.get(image), Some(Exposed::Ports(_))) {
+                self.known.remove(image);
+            }
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The loop that follows an engine and publishes snapshots.
 
+mod changed_services;
 pub(crate) mod config;
 mod container_services;
 pub(crate) mod containers;
@@ -22,7 +23,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, pin_mut};
 use roo_util::Backoff;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -34,6 +34,7 @@ use crate::engine::{Engine, EngineError, ListedServices};
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, OutageCause, Problem, Service, Snapshot, State};
 use crate::translate;
+use crate::watch::changed_services::ChangedServices;
 use crate::watch::config::Config;
 use crate::watch::deployments::{Deployments, Tracker};
 use crate::watch::images::{Images, ToldImages};
@@ -72,6 +73,7 @@ pub fn watch(config: Config, shutdown: CancellationToken) -> Watcher {
         images: Images::default(),
         told_images,
         also,
+        listed: ListedServices::default(),
         seen: Seen::default(),
         tasks: Tasks::default(),
         outages: Outages::default(),
@@ -79,6 +81,7 @@ pub fn watch(config: Config, shutdown: CancellationToken) -> Watcher {
         tracker: Tracker::default(),
         deployments: deployments_sender,
         moved_at: Instant::now(),
+        tasks_read: None,
     };
     Watcher {
         snapshots,
@@ -155,6 +158,8 @@ struct Pilot {
     told_images: watch::Receiver<ToldImages>,
     /// Services whose tasks matter although they have no routes.
     also: watch::Receiver<BTreeSet<String>>,
+    /// As the engine has listed them. An event replaces only its own service here.
+    listed: ListedServices,
     seen: Seen,
     tasks: Tasks,
     outages: Outages,
@@ -163,6 +168,15 @@ struct Pilot {
     deployments: watch::Sender<Arc<Deployments>>,
     /// When tasks, or what is wanted of them, were last seen to change.
     moved_at: Instant,
+    /// `None` before the first read, and after one that the engine has refused.
+    tasks_read: Option<TasksRead>,
+}
+
+/// The last read of tasks.
+struct TasksRead {
+    at: Instant,
+    /// The IDs of the services that it was for.
+    services: BTreeSet<String>,
 }
 
 /// The services as they were read last, before their tasks are known.
@@ -199,54 +213,58 @@ impl Pilot {
     /// One connection to the engine, from the first look to the first failure.
     async fn session(&mut self) -> Result<std::convert::Infallible, EngineError> {
         let engine = Engine::connect(self.config.host.as_deref(), self.config.tls.as_ref())?;
-        let (events, changed) = watch::channel(());
+        let changed = ChangedServices::default();
         let ping = self.config.ping;
         // In this order: the event stream is asked for before the first list, so nothing falls between.
         tokio::select! {
             biased;
-            error = listen(&engine, &events) => Err(error),
+            error = changed.listen(&engine) => Err(error),
             error = keep_alive(&engine, ping) => Err(error),
-            error = self.follow(&engine, changed) => Err(error),
+            error = self.follow(&engine, &changed) => Err(error),
         }
     }
 
-    /// Reads services at the start, after events, on request and once per `resync`; and their tasks more often.
-    async fn follow(&mut self, engine: &Engine, mut changed: watch::Receiver<()>) -> EngineError {
+    /// Reads all services at the start, on request and once per `resync`, and a single one after its event. Reads their tasks
+    /// more often.
+    async fn follow(&mut self, engine: &Engine, changed: &ChangedServices) -> EngineError {
         // The stream may have come up a moment after the first list was answered: look once more.
         let mut quiet = SETTLE.min(self.config.resync);
+        let mut resync = Instant::now();
+        let mut is_event = false;
         loop {
-            changed.mark_unchanged();
             let began = Instant::now();
-            if let Err(error) = self.sync(engine).await {
+            let ids = changed.take().filter(|_| is_event && began < resync && self.waiting.is_empty());
+            if ids.is_none() {
+                resync = began + quiet;
+                quiet = self.config.resync;
+            }
+            if let Err(error) = self.sync(engine, ids.as_ref()).await {
                 return error;
             }
             self.failures = 0;
-            let resync = began + quiet;
-            tokio::select! {
-                Ok(()) = changed.changed() => {
+
+            is_event = tokio::select! {
+                () = changed.wait() => {
                     sleep_until(began + self.config.debounce).await;
-                    self.moved_at = Instant::now();
+                    true
                 }
                 // Without an error it is a request, or time for the next look.
-                error = self.follow_tasks(engine, resync) => if let Some(error) = error {
-                    return error;
+                error = self.follow_tasks(engine, resync) => match error {
+                    Some(error) => return error,
+                    None => false,
                 },
+            };
+            if is_event && changed.has_all() {
+                self.moved_at = Instant::now();
             }
-            quiet = self.config.resync;
         }
     }
 
     /// Reads tasks again and again, until services are due or asked for.
     async fn follow_tasks(&mut self, engine: &Engine, until: Instant) -> Option<EngineError> {
         loop {
-            let moving = (!self.seen.updating.is_empty() || self.tasks.is_moving())
-                && self.moved_at.elapsed() < MOVING_MAX
-                || self.moved_at.elapsed() < MOVING_MIN;
-            let pause = match moving {
-                true if self.is_waking() => self.config.tasks_moving.min(WAKING_INTERVAL),
-                true => self.config.tasks_moving,
-                false => self.config.tasks_quiet,
-            };
+            let last_read = self.tasks_read.as_ref().map_or_else(Instant::now, |read| read.at);
+            let next_read = last_read + self.tasks_interval();
             tokio::select! {
                 Some(reply) = self.rescans.recv() => {
                     self.enlist(reply);
@@ -255,12 +273,22 @@ impl Pilot {
                 Ok(()) = self.also.changed() => {}
                 Ok(()) = self.told_images.changed() => return None,
                 () = self.config.label_sources.changed() => return None,
-                () = sleep(pause) => {}
+                () = sleep_until(next_read) => {}
                 () = sleep_until(until) => return None,
             }
-            if let Err(error) = self.sync_tasks(engine).await {
+            if let Err(error) = self.sync_tasks(engine, false).await {
                 return Some(error);
             }
+        }
+    }
+
+    fn tasks_interval(&self) -> Duration {
+        let moving = (!self.seen.updating.is_empty() || self.tasks.is_moving()) && self.moved_at.elapsed() < MOVING_MAX
+            || self.moved_at.elapsed() < MOVING_MIN;
+        match moving {
+            true if self.is_waking() => self.config.tasks_moving.min(WAKING_INTERVAL),
+            true => self.config.tasks_moving,
+            false => self.config.tasks_quiet,
         }
     }
 
@@ -274,16 +302,28 @@ impl Pilot {
         self.publisher.borrow().services.iter().any(is_waking)
     }
 
-    /// Reads all services with their tasks and publishes what they ask for.
-    async fn sync(&mut self, engine: &Engine) -> Result<(), EngineError> {
+    /// Reads the services with these IDs, or all, and publishes what all of them ask for.
+    async fn sync(&mut self, engine: &Engine, ids: Option<&BTreeSet<String>>) -> Result<(), EngineError> {
         // The list comes first, so that a daemon that fails is reported while the sources are unknown.
-        let (ListedServices { mut descriptions, statuses, next_images }, sources) = loop {
-            let listed = engine.services().await?;
+        let (listed, sources) = loop {
+            let listed = engine.services(ids).await?;
             match self.config.label_sources.current() {
                 Some(sources) => break (listed, sources),
                 None => self.config.label_sources.changed().await,
             }
         };
+
+        self.images.ask_again(&listed.descriptions);
+        let are_only_labels_new = ids.is_some_and(|ids| self.listed.has_same_tasks(&listed, ids));
+        match ids {
+            Some(ids) => self.listed.replace(ids, listed),
+            None => self.listed = listed,
+        }
+        if ids.is_some() && !are_only_labels_new {
+            self.moved_at = Instant::now();
+        }
+
+        let ListedServices { mut descriptions, statuses, next_images, .. } = self.listed.clone();
         let told = self.told_images.borrow_and_update().clone();
         let images = self.images.fill(engine, &mut descriptions, &told).await;
         let updating =
@@ -292,18 +332,27 @@ impl Pilot {
         let (mut services, problems) = translate::read_labels(descriptions, &sources);
         services.iter_mut().for_each(|service| service.set_next_images(&next_images));
         self.seen = Seen { services, problems, updating, statuses, off, images, at: Some(unix_ms()) };
-        self.sync_tasks(engine).await
+        self.sync_tasks(engine, are_only_labels_new).await
     }
 
-    /// Reads the tasks of the services that were read last, and publishes what has changed.
-    async fn sync_tasks(&mut self, engine: &Engine) -> Result<(), EngineError> {
+    /// Reads the tasks of the services that were read last, and publishes what has changed. If `are_only_labels_new`, the
+    /// last read serves until the next is due.
+    async fn sync_tasks(&mut self, engine: &Engine, are_only_labels_new: bool) -> Result<(), EngineError> {
         let mut led = led_to(&self.seen.services);
         led.extend(self.also.borrow_and_update().iter().cloned());
         let matters = |service: &&Service| led.contains(&service.name.to_ascii_lowercase());
         let followed: Vec<&Service> = self.seen.services.iter().filter(matters).collect();
         let mut tasks_of = followed.iter().map(|service| service.name.to_ascii_lowercase()).collect();
         let wanted = followed.iter().map(|service| service.id.clone()).collect();
-        let tasks_error = match self.tasks.read(engine, &wanted).await {
+
+        let is_current = |read: &TasksRead| read.services == wanted && read.at.elapsed() < self.tasks_interval();
+        let is_known = are_only_labels_new && self.tasks_read.as_ref().is_some_and(is_current);
+        let read = if is_known { Ok(()) } else { self.tasks.read(engine, &wanted).await };
+        if !is_known {
+            self.tasks_read = read.is_ok().then(|| TasksRead { at: Instant::now(), services: wanted.clone() });
+        }
+
+        let tasks_error = match read {
             Ok(()) => None,
             // One that was removed meanwhile is not known any more, which its event tells; or it is a proxy before the
             // engine that forbids it.
@@ -428,19 +477,6 @@ impl Pilot {
 /// its quorum again.
 fn retry_delay(config: &Config, failures: u32) -> Duration {
     Backoff { first: config.retry, factor: 2, longest: RETRY_MAX.min(config.resync) }.delay(failures, fastrand::f64())
-}
-
-/// Turns the engine's events into marks of change until the stream ends or makes no sense.
-async fn listen(engine: &Engine, changed: &watch::Sender<()>) -> EngineError {
-    let events = engine.events();
-    pin_mut!(events);
-    loop {
-        match events.next().await {
-            Some(Ok(())) => changed.send_replace(()),
-            Some(Err(error)) => return error,
-            None => return engine.without_swarm(EngineError::EventsEnded),
-        }
-    }
 }
 
 /// Pings until there is no answer: a connection can die without a sign, and the event stream is silent

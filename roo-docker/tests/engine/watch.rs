@@ -188,6 +188,40 @@ async fn an_event_brings_a_new_service_and_takes_an_old_one() {
 }
 
 #[tokio::test]
+async fn an_event_reads_only_its_own_service() {
+    let labelled = |name: &str, host: &str| unpublished(name, &json!({ "roo.host": host, "roo.port": "80" }), name);
+    let mut services: Vec<_> =
+        (0..50).map(|number| labelled(&format!("other{number}"), &format!("{number}.example"))).collect();
+    services.push(labelled("a", "a.example"));
+    let engine = FakeEngine::started(&json!(services));
+    let mut watched = Watched::with(&engine, |config| (config.tasks_moving, config.tasks_quiet) = (NEVER, NEVER));
+
+    // After the second list, nothing is read without a cause. The snapshot of a rescan ends all reads before it.
+    eventually("the second list", || engine.asked("/services") == 2 && engine.send("") > 0).await;
+    timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
+
+    let mut calls_after = async |change: fn(&mut Vec<serde_json::Value>), is_done: fn(&Snapshot) -> bool| {
+        change(&mut engine.state().services);
+        engine.state().requests.clear();
+        engine.send(&event("update"));
+        watched.until("the change", is_done).await;
+        engine.state().requests.clone()
+    };
+    let own_service = "/services?filters=%7B%22id%22%3A%5B%22id-a%22%5D%7D";
+
+    let calls = calls_after(
+        |services| services[50]["Spec"]["Labels"]["roo.host"] = json!("new.example"),
+        |snapshot| hosts(snapshot).contains(&"new.example") && hosts(snapshot).len() == 51,
+    )
+    .await;
+    assert_eq!(calls, [own_service, "/images/a/json"]);
+
+    let calls = calls_after(|services| drop(services.pop()), |snapshot| hosts(snapshot).len() == 50).await;
+    assert_eq!(calls[0], own_service);
+    assert!(calls.len() > 1 && calls[1..].iter().all(|call| call.starts_with("/tasks")), "{calls:?}");
+}
+
+#[tokio::test]
 async fn a_burst_of_events_is_answered_by_few_reads() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::with(&engine, |config| config.debounce = Duration::from_millis(100));

@@ -223,8 +223,8 @@ impl State {
             "/_ping" => return Answer::raw("OK"),
             "/services" | "/tasks" if self.is_worker => return Answer::error(503, "This node is not a swarm manager."),
             "/version" => Some(json!({ "Version": "25.0.0", "ApiVersion": "1.44" })),
-            "/services" => Some(json!(self.services)),
-            "/tasks" => Some(self.filtered_tasks(query)),
+            "/services" => Some(filtered(&self.services, query)),
+            "/tasks" => Some(filtered(&self.tasks, query)),
             "/containers/json" => {
                 let is_listed = |one: &&Value| query.contains("all=true") || one["State"] != "exited";
                 Some(self.containers.iter().filter(is_listed).cloned().collect())
@@ -235,17 +235,6 @@ impl State {
             },
         };
         found.map_or_else(|| Answer::error(404, "not found"), |value| Answer::json(&value))
-    }
-
-    fn filtered_tasks(&self, query: &str) -> Value {
-        let filters = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "filters");
-        let filters: Value = filters.and_then(|(_, text)| serde_json::from_str(&text).ok()).unwrap_or_default();
-        let passes = |task: &&Value| {
-            [("id", "ID"), ("service", "ServiceID"), ("desired-state", "DesiredState")]
-                .iter()
-                .all(|(filter, field)| filters[*filter].as_array().is_none_or(|values| values.contains(&task[*field])))
-        };
-        self.tasks.iter().filter(passes).cloned().collect()
     }
 
     /// Updates a service, or starts or stops a container. Tasks are left to the test.
@@ -270,6 +259,18 @@ impl State {
         }
         (200, json!({}))
     }
+}
+
+/// The services or tasks that pass the filters of a query.
+fn filtered(all: &[Value], query: &str) -> Value {
+    let filters = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "filters");
+    let filters: Value = filters.and_then(|(_, text)| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let passes = |one: &&Value| {
+        [("id", "ID"), ("service", "ServiceID"), ("desired-state", "DesiredState")]
+            .iter()
+            .all(|(filter, field)| filters[*filter].as_array().is_none_or(|values| values.contains(&one[*field])))
+    };
+    all.iter().filter(passes).cloned().collect()
 }
 
 /// A listed container as `docker inspect` shows it, if `path` asks for it. `Env`, `PortBindings`, `ExposedPorts`,
