@@ -6,7 +6,8 @@ use roo_route::policy::Sticky;
 use roo_route::{HostPattern, Route};
 
 use super::admitted_by::StrangerRule;
-use super::entry::Neighbours;
+use super::conditions::tests_client;
+use super::entry::{Entry, Neighbours};
 use super::inheritance::unconditional::Sources;
 use super::inheritance::{Inherited, Role};
 use super::overlap::Placed;
@@ -90,8 +91,10 @@ impl Rules {
 
     /// Whether some of its requests need a login, a listed address or a certificate, or get a fixed error.
     pub(super) fn protects_or_hides(&self) -> bool {
-        self.wildcard().is_some()
-            || self.iter().flat_map(|rule| rule.entry.versions()).any(|it| it.route.is_protected() || it.is_block())
+        let is_guard = |entry: &Entry| {
+            entry.route.is_protected() || entry.is_block() || entry.route.settings().matching.iter().any(tests_client)
+        };
+        self.wildcard().is_some() || self.iter().flat_map(|rule| rule.entry.versions()).any(is_guard)
     }
 }
 

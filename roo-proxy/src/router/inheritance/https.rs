@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use roo_route::{Restrictions, Route};
 
 use super::{Heir, Reach};
@@ -15,10 +16,10 @@ use crate::net::client_address::ClientAddress;
 use crate::router::Entry;
 use crate::router::admitted_by::AdmittedBy;
 use crate::router::choice::{Choice, Member};
-use crate::router::conditions::{MatchInput, PathComparison, tests_client, tests_path};
+use crate::router::conditions::{MatchInput, PathComparison, client_lists, tests_client, tests_path};
 use crate::router::index::Index;
 use crate::router::rewrite::rewritten;
-use crate::router::spelling::any_reading;
+use crate::router::spelling::{any_reading, folded};
 
 /// The node's address lists and its table of countries.
 pub(crate) trait NamedLists {
@@ -91,7 +92,9 @@ impl<'a> HttpRequest<'a> {
     }
 
     fn by_requested_path(&self, facts: &MatchInput<'_>) -> Option<OnlyHttps<'a>> {
-        let Some(place) = self.https.find(facts) else { return self.by_spelling(facts) };
+        let Some(place) = self.https.find(facts) else {
+            return self.by_spelling(facts).or_else(|| self.by_listed_clients(facts));
+        };
         match self.https.admit(place, facts, None) {
             Ok(version) => self.by_choice(version, facts),
             // HTTPS refuses this spelling, or adds its final slash.
@@ -110,6 +113,26 @@ impl<'a> HttpRequest<'a> {
             found.is_some()
         });
         is_ambiguous.then(|| OnlyHttps::Redirect(&self.https.choices[found.unwrap_or_default()].members[0].entry))
+    }
+
+    /// HTTPS has no rule for this client, but serves the same application to those in a `match.clients`.
+    fn by_listed_clients(&self, facts: &MatchInput<'_>) -> Option<OnlyHttps<'a>> {
+        if self.heir.reach != Reach::All || self.entry.route.has_login() || AdmittedBy::is_address(self.entry, facts) {
+            return None;
+        }
+
+        let path = facts.target.canonical();
+        let takes_from = |choice: &Choice, network: &IpNet| {
+            let client = || Some(ClientAddress { ip: network.network(), is_relay: false, visitor: None });
+            choice.may_take(&facts.with_client(&client), &path, &folded(&path))
+        };
+        let choice = self.https.choices.iter().find(|choice| {
+            let lists = choice.conditions().map(|conditions| client_lists(conditions, false)).unwrap_or_default();
+            lists.into_iter().filter_map(<[IpNet]>::first).any(|network| takes_from(choice, network))
+                && choice.serves()
+                && choice.shares_backend_with(self.choice)
+        });
+        Some(OnlyHttps::Redirect(&choice?.members[0].entry))
     }
 
     /// The HTTP rule may strip or rewrite a path to one that HTTPS protects in the same application.

@@ -111,6 +111,29 @@ async fn http_does_not_publish_a_protected_application_at_a_path_that_https_give
     }
 }
 
+#[tokio::test]
+async fn http_does_not_publish_an_application_that_https_serves_only_to_listed_clients() {
+    let bench = Bench::start();
+    let web = Upstream::echo("web").await;
+    let other = Upstream::echo("other").await;
+    let for_clients = |network: &str| to(&web, json!({"match": {"clients": network}}));
+    let office = || for_clients("10.0.0.0/8");
+    let below_admin = to(&web, json!({"match": {"clients": "10.0.0.0/8", "prefix": "/admin"}}));
+
+    for (https, http, root, admin) in [
+        (("shop.test:https", office()), open(&web), "308", "308"),
+        (("shop.test:https/admin", office()), open(&web), "web /", "308"),
+        (("shop.test:https/;office", below_admin), open(&web), "web /", "308"),
+        (("shop.test:https", for_clients("127.0.0.0/8")), open(&web), "web /", "web /admin"),
+        (("shop.test:https", office()), open(&other), "other /", "other /admin"),
+        (("shop.test:https", office()), public(&web), "web /", "web /admin"),
+        (("shop.test:https", office()), for_clients("127.0.0.0/8"), "web /", "web /admin"),
+    ] {
+        bench.control.set_routes(table(&[], &[https, ("shop.test:http", http)]));
+        expect(&bench, &[("GET /", root), ("GET /admin", admin)]).await;
+    }
+}
+
 #[test]
 fn a_rule_keeps_only_what_it_lacks() {
     let rules = table(

@@ -119,6 +119,15 @@ fn left_to_https<'a>(table: &'a [Rule], request: &Request, own: &Rule, has: Need
         return None;
     }
 
+    let from_lan = Request { client: Network::Lan, ..over_https };
+    let serves_lan = |rule: &&Rule| {
+        rule.condition == Some(Condition::FromLan) && rule.action == own.action && rule.matches(&from_lan)
+    };
+    let has_no_route = matches!(on_own_scheme(table, &over_https), Answer::NoRoute);
+    if has_no_route && has.login.is_none() && own_rules(table, request, true).iter().any(serves_lan) {
+        return Some(Answer::ToHttps);
+    }
+
     if let Answer::Refusal(refusal) = on_own_scheme(table, &over_https) {
         if refusal.condition.is_some_and(Condition::tests_client) {
             return Some(Answer::ToHttps);
