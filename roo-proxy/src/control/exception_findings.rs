@@ -41,14 +41,17 @@ impl RouteTable {
 }
 
 impl Control {
-    /// The findings for one host or for all. `table` need not be the served one.
-    pub async fn exception_findings(&self, table: &RouteTable, host: Option<&HostPattern>) -> ExceptionFindings {
+    /// The findings for some hosts or for all. `table` need not be the served one.
+    pub async fn exception_findings(&self, table: &RouteTable, hosts: Option<&[&HostPattern]>) -> ExceptionFindings {
         let mut findings = ExceptionFindings::default();
         if table.policies_with_hosts().next().is_none() {
             return findings;
         }
 
-        let paths = excepted_paths(table, host);
+        let paths = match hosts {
+            Some(hosts) => hosts.iter().flat_map(|host| excepted_paths(table, Some(host))).collect(),
+            None => excepted_paths(table, None),
+        };
         let check_all = async {
             for path in &paths {
                 self.check_excepted_path(table, path, &mut findings).await;

@@ -11,8 +11,8 @@ use rpds::RedBlackTreeMapSync;
 use super::rules::Rules;
 use super::{Entry, RouteTable};
 
-/// A reader that has missed more changes reads the whole table.
-const CHANGES_MAX: usize = 1024;
+/// The log keeps this many changes, or as many as half of a larger table. A reader that has missed more reads the whole table.
+const CHANGES_MIN: usize = 1024;
 
 /// The number of a table's last change. No two changes of any tables have the same number, so a table that has this one in its
 /// log was made from that table. The default is in no log.
@@ -30,12 +30,12 @@ impl<T> Default for ChangeLog<T> {
 }
 
 impl<T: Clone> ChangeLog<T> {
-    /// Adds a change of `item`.
-    pub fn record(&mut self, item: &T) {
+    /// Adds a change of `item` in a table of `table_size` items.
+    pub fn record(&mut self, item: &T, table_size: usize) {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         self.0.insert_mut(NEXT.fetch_add(1, Ordering::Relaxed), item.clone());
 
-        if self.0.size() > CHANGES_MAX
+        while self.0.size() > CHANGES_MIN.max(table_size / 2)
             && let Some(oldest) = self.0.first().map(|(number, _)| *number)
         {
             self.0.remove_mut(&oldest);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use roo_route::{HostName, HostPattern, Origin, Route, RuleKey, Scheme};
 
 use super::change_log::ChangeLog;
+use super::host_index::Listing;
 use super::rules::{Changes, Rule, Rules};
 use super::surroundings::Surroundings;
 use super::{HostRoutes, RouteTable, port_of};
@@ -135,7 +136,7 @@ impl RouteTable {
 
     fn replace_one(&mut self, origin: &Origin, rules: Option<Rules>) {
         let before = self.rules_of(origin).cloned();
-        self.log.record(&origin.host);
+        self.log.record(&origin.host, self.len);
         self.backends.replace(before.as_deref(), rules.as_ref());
         if let Some(before) = &before {
             self.accel_directories.remove(before);
@@ -151,6 +152,7 @@ impl RouteTable {
         } else {
             self.login_hosts.remove_mut(&origin.host);
         }
+        self.index.update(Listing { host: origin.host.clone(), stream_port: None }, routes.origins().map(Arc::as_ref));
         let may_inherit = routes.origins().any(|rules| rules.depends_on_other_origins());
         if routes.http.is_protected() || routes.https.is_protected() || may_inherit {
             self.protected_hosts.insert_mut(origin.host.clone(), ());

@@ -18,6 +18,7 @@ mod entry;
 mod exceptions;
 mod findings;
 pub(crate) mod guard;
+mod host_index;
 mod host_routes;
 pub(crate) mod identity;
 pub(crate) mod index;
@@ -63,6 +64,7 @@ pub(crate) use catch_all::catch_all_certificate;
 pub use change_log::{ChangeLog, TableVersion};
 pub(crate) use entry::Entry;
 pub use findings::{RuleFinding, RuleWarning};
+use host_index::HostIndex;
 use host_routes::HostRoutes;
 use openings::BackendIndex;
 use policies::NamedPolicies;
@@ -82,6 +84,7 @@ pub struct RouteTable {
     protected_hosts: Shared<HostPattern, ()>,
     /// The hosts with a rule that has a login service.
     login_hosts: Shared<HostPattern, ()>,
+    index: HostIndex,
     backends: BackendIndex,
     accel_directories: AccelDirectories,
     policies: NamedPolicies,
@@ -108,6 +111,7 @@ impl RouteTable {
             asking: shared(),
             protected_hosts: shared(),
             login_hosts: shared(),
+            index: HostIndex::default(),
             backends: BackendIndex::new(),
             accel_directories: AccelDirectories::default(),
             policies: NamedPolicies::new(),
@@ -180,13 +184,7 @@ impl RouteTable {
 
     /// The hosts with routes of their own that the wildcard `host` would serve otherwise.
     fn hosts_below<'a>(&'a self, host: &'a HostPattern) -> impl Iterator<Item = (&'a HostName, &'a HostRoutes)> {
-        let suffix = match host {
-            HostPattern::Wildcard(suffix) => Some(suffix),
-            HostPattern::Exact(_) => None,
-        };
-        suffix
-            .into_iter()
-            .flat_map(|suffix| self.exact.iter().filter(|(name, _)| name.parent() == Some(suffix.as_str())))
+        self.names_below(host).filter_map(|name| Some((name, self.exact.get(name)?)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The named policies of a route table, and the rules that they apply to by their `hosts`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roo_route::policy::{NamedPolicy, PolicyHosts, PolicyName};
@@ -169,12 +170,21 @@ impl RouteTable {
         if before == policy {
             return;
         }
+        let mut affected: BTreeSet<HostPattern> = self.hosts_affected_by(name).into_iter().cloned().collect();
         self.policies.set(name, policy.clone());
+        affected.extend(self.hosts_of(name).into_iter().flat_map(|hosts| self.hosts_within(hosts)).cloned());
+
         let hosts: Vec<_> = before.iter().chain(&policy).filter_map(NamedPolicy::hosts).collect();
-        self.merge_streams_again(|rules| rules.uses(name) || !hosts.is_empty());
-        let is_covered = |rules: &Rules| hosts.iter().any(|hosts| hosts.has(&rules.origin().host));
-        let users: Vec<_> = self.all_rules().filter(|rules| rules.uses(name) || is_covered(rules)).cloned().collect();
-        users.iter().for_each(|rules| self.rebuild(rules));
+        let is_user =
+            |rules: &&Arc<Rules>| rules.uses(name) || hosts.iter().any(|hosts| hosts.has(&rules.origin().host));
+        let streams = affected.iter().flat_map(|host| self.streams.of_host(host));
+        let streams: Vec<_> = streams.filter(is_user).cloned().collect();
+        let origins = affected.iter().filter_map(|host| self.host(host));
+        let origins = origins.flat_map(|routes| routes.http.rules().chain(routes.https.rules()));
+        let origins: Vec<_> = origins.filter(is_user).cloned().collect();
+
+        streams.iter().for_each(|rules| self.rebuild_stream(rules));
+        origins.iter().for_each(|rules| self.rebuild(rules));
     }
 
     /// Keeps policies with `hosts` from one host, such as that of a built-in route. Call it before the host has rules.

@@ -1,7 +1,7 @@
 //! Reports where a policy with `hosts` does not do what it says.
 
 use roo_route::policy::{Exception, Match, PolicyName};
-use roo_route::{HostName, HostPattern, WildcardDepth};
+use roo_route::{HostName, HostPattern};
 
 use super::policies::HostPolicy;
 use super::rules::{Rule, Rules};
@@ -29,8 +29,13 @@ type Problem = (String, String);
 impl RouteTable {
     /// The items of `hosts` and `except` that change no rule, and the customer domains that a policy takes out of service.
     pub fn policy_findings(&self) -> Vec<PolicyFinding> {
+        self.policies_with_hosts().flat_map(|name| self.findings_of_policy(name)).collect()
+    }
+
+    /// The [`RouteTable::policy_findings`] of one policy.
+    pub fn findings_of_policy(&self, name: &PolicyName) -> Vec<PolicyFinding> {
         let mut all = Vec::new();
-        for own in self.policies.with_hosts.iter() {
+        if let Some(own) = self.policies.with_hosts.iter().find(|own| own.name == *name) {
             let hosts = own.hosts.items().iter();
             let hosts = hosts.filter_map(|item| self.unused_host(own, item).map(|it| (item.to_string(), it)));
             let exceptions = own.hosts.exceptions().iter();
@@ -116,17 +121,9 @@ impl RouteTable {
 
     /// Whether a policy could apply to a rule that passes `test`, and whose host is among `hosts`.
     pub(super) fn has_rule_within(&self, hosts: &HostPattern, test: impl Fn(&Rule) -> bool) -> bool {
-        let is_within = |rules: &Rules| {
-            let host = &rules.origin().host;
-            hosts.contains(host, WildcardDepth::Any) && self.policies.exempt.as_ref() != Some(host)
-        };
         let passes = |rule: &Rule| self.policies.is_for_websites(rule.key()) && test(rule);
-        match exact(hosts) {
-            Some(_) => self.origins_of(Some(hosts)).any(|rules| is_within(rules) && rules.iter().any(passes)),
-            None => {
-                self.all_rules().chain(self.streams.rules()).any(|rules| is_within(rules) && rules.iter().any(passes))
-            }
-        }
+        let mut within = self.index.within(hosts).filter(|host| self.policies.exempt.as_ref() != Some(host));
+        within.any(|host| self.origins_of(Some(host)).any(|rules| rules.iter().any(passes)))
     }
 
     /// The host whose rules get the requests for a name that has none of its own.

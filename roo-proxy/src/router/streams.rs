@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use roo_route::{HostName, HostPattern, Route, RuleKey, Scheme, Transport};
 
+use super::host_index::Listing;
 use super::rules::Rules;
 use super::surroundings::Surroundings;
 use super::{Entry, RouteTable, RuleFinding};
@@ -62,7 +63,8 @@ impl RouteTable {
     /// [`Control::https_ports`](crate::Control::https_ports). The default is 443.
     pub fn set_https_ports(&mut self, ports: &[u16]) {
         self.policies.https_ports = ports.into();
-        self.merge_streams_again(|_| true);
+        let streams: Vec<_> = self.streams.rules().cloned().collect();
+        streams.iter().for_each(|rules| self.rebuild_stream(rules));
     }
 
     /// Whether an https origin, or a TCP rule that terminates TLS, has this host.
@@ -81,17 +83,16 @@ impl RouteTable {
         self.len = self.len + usize::from(route.is_some()) - usize::from(before.is_some());
         let after =
             Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &Surroundings::of_stream(&self.policies));
-        self.log.record(&key.origin.host);
+        self.log.record(&key.origin.host, self.len);
+        self.index.update(Listing { host: key.origin.host.clone(), stream_port: key.stream_port() }, after.iter());
         self.streams.replace(key, after);
     }
 
-    pub(super) fn merge_streams_again(&mut self, is_affected: impl Fn(&Rules) -> bool) {
-        let users: Vec<_> = self.streams.rules().filter(|rules| is_affected(rules)).cloned().collect();
-        for rules in users {
-            let Some(key) = &rules.first().key else { continue };
-            self.log.record(&key.origin.host);
-            self.streams.replace(key, Some(rules.merged_again(&Surroundings::of_stream(&self.policies))));
-        }
+    /// As [`RouteTable::rebuild`], for a TCP or UDP rule.
+    pub(super) fn rebuild_stream(&mut self, rules: &Rules) {
+        let Some(key) = &rules.first().key else { return };
+        self.log.record(&key.origin.host, self.len);
+        self.streams.replace(key, Some(rules.merged_again(&Surroundings::of_stream(&self.policies))));
     }
 
     /// The ports that TCP and UDP rules need a socket for. TCP rules with host names share the port of an HTTPS listener.

@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
+
+use roo_route::policy::NamedPolicy;
 use roo_route::{HostPattern, Route, RuleKey};
 use serde_json::{Value, json};
 
@@ -67,6 +70,54 @@ fn a_write_visits_as_many_rules_among_ten_times_the_hosts() {
         assert!(among_few > 0, "{key}");
         assert_eq!(visits_of_write(300, key, &document), among_few, "{key}");
     }
+}
+
+#[test]
+fn a_policy_visits_only_the_hosts_that_it_is_for() {
+    let visits_of_policy = |count: usize, document: &Value| {
+        let name = "office".parse().unwrap();
+        let mut before = hosts(count);
+        before.change_rules([
+            rule("named.test:https", &json!({ "to": "http://named", "policies": "office" })),
+            rule("office.test:https", &json!({ "to": "http://apex" })),
+            rule("a.b.office.test:https", &json!({ "to": "http://deep" })),
+            rule("backoffice.test:https", &json!({ "to": "http://similar" })),
+        ]);
+
+        let mut after = before.clone();
+        let visits = visits::of(|| {
+            after.set_policy(&name, NamedPolicy::parse(document.to_string().as_bytes()).unwrap());
+            after.build_indexes(before.version());
+            before.compare(&after, &|_, _| true);
+            after.findings_of_policy(&name);
+        });
+        let changed = after.changed_hosts(before.version()).unwrap();
+        assert_eq!(BTreeSet::from_iter(changed), after.hosts_affected_by(&name));
+        (visits, Vec::from_iter(after.hosts_affected_by(&name).iter().map(ToString::to_string)))
+    };
+
+    for (document, expected) in [
+        (json!({ "allow_clients": ["10.0.0.0/8"] }), &["named.test"][..]),
+        (json!({ "hosts": ["site1.test"], "compress": true }), &["named.test", "site1.test"]),
+        (
+            json!({ "hosts": ["*.office.test"], "except": ["*.b.office.test/up"], "compress": true }),
+            &["a.b.office.test", "named.test"],
+        ),
+    ] {
+        let among_few = visits_of_policy(30, &document);
+        assert_eq!(among_few.1, expected, "{document}");
+        assert_eq!(visits_of_policy(300, &document), among_few, "{document}");
+    }
+}
+
+#[test]
+fn the_log_holds_a_change_of_half_of_a_large_table() {
+    let before = hosts(2000);
+    let mut after = before.clone();
+    after.change_rules(
+        (0..1500).map(|number| rule(&format!("site{number}.test:https"), &json!({ "to": "http://new" }))),
+    );
+    assert_eq!(after.changed_hosts(before.version()).map(|hosts| hosts.len()), Some(1500));
 }
 
 #[test]

@@ -169,17 +169,11 @@ impl RouteTable {
         let (guarded, open): (Vec<&HostPattern>, Vec<&HostPattern>) = wildcards.partition(has_guard);
 
         // An open wildcard passes nothing down, but it can take requests from a protected host that lacks its scheme.
-        let mut below = Vec::new();
-        if !guarded.is_empty() {
-            below.extend(names_below(&guarded, self.exact.keys()));
-        }
-        if !open.is_empty() {
-            let protected = self.protected_hosts.keys().filter_map(|host| match host {
-                HostPattern::Exact(name) => Some(name),
-                HostPattern::Wildcard(_) => None,
-            });
-            below.extend(names_below(&open, protected));
-        }
+        let as_host = |name: &HostName| HostPattern::Exact(name.clone());
+        let below_guarded = guarded.iter().flat_map(|host| self.hosts_below(host)).map(|(name, _)| as_host(name));
+        let below_open = open.iter().flat_map(|host| self.hosts_below(host)).map(|(name, _)| as_host(name));
+        let below_open = below_open.filter(|host| self.protected_hosts.contains_key(host));
+        let below: Vec<HostPattern> = below_guarded.chain(below_open).collect();
         hosts.extend(below);
         hosts
     }
@@ -193,9 +187,4 @@ impl RouteTable {
         let mut names = (0_usize..).map_while(|number| HostName::parse(&format!("{number:x}.{suffix}")).ok());
         names.find(|name| !self.exact.contains_key(name) && !after.exact.contains_key(name))
     }
-}
-
-fn names_below<'a>(wildcards: &[&HostPattern], names: impl Iterator<Item = &'a HostName>) -> Vec<HostPattern> {
-    let below = names.filter(|name| wildcards.iter().any(|wildcard| wildcard.matches(name)));
-    below.map(|name| HostPattern::Exact(name.clone())).collect()
 }

@@ -120,9 +120,9 @@ impl State {
         all
     }
 
-    /// What a writer should know about the excepted paths of one host or of all. It includes what may be intended.
-    pub(super) async fn exception_warnings(&self, host: Option<&HostPattern>) -> Vec<RouteFinding> {
-        let found = self.exception_findings(host).await;
+    /// What a writer should know about the excepted paths of some hosts or of all. It includes what may be intended.
+    pub(super) async fn exception_warnings(&self, hosts: Option<&[&HostPattern]>) -> Vec<RouteFinding> {
+        let found = self.exception_findings(hosts).await;
         let scripts = found.open_scripts.into_iter().map(|it| RouteFinding { kind: Some(SCRIPT), ..it.into() });
         scripts.chain(found.ineffective.into_iter().map(RouteFinding::from)).collect()
     }
@@ -147,9 +147,9 @@ impl State {
         warnings
     }
 
-    pub(super) async fn exception_findings(&self, host: Option<&HostPattern>) -> ExceptionFindings {
+    pub(super) async fn exception_findings(&self, hosts: Option<&[&HostPattern]>) -> ExceptionFindings {
         match &self.control {
-            Some(control) => control.exception_findings(&self.table, host).await,
+            Some(control) => control.exception_findings(&self.table, hosts).await,
             None => ExceptionFindings::default(),
         }
     }
@@ -172,8 +172,21 @@ impl State {
             return Vec::new();
         }
 
-        let mut all = self.exception_warnings(None).await;
-        all.extend(self.table_findings());
+        // A wildcard route does not serve a name that the policy protects, so it may have a finding too.
+        let names = self.table.hosts_of(name).into_iter().flat_map(|hosts| hosts.names());
+        let wildcards: Vec<HostPattern> =
+            names.filter_map(|name| format!("*.{}", name.parent()?).parse().ok()).collect();
+        let mut hosts = self.table.hosts_affected_by(name);
+        hosts.extend(&wildcards);
+        let hosts = Vec::from_iter(hosts);
+
+        let of_hosts = hosts.iter().flat_map(|host| self.table.findings(Some(host)));
+        let of_rules = of_hosts.chain(self.login_findings(&self.rules_of_hosts(hosts.iter().copied())));
+        let of_rules: Vec<RuleFinding> = of_rules.filter(|finding| self.reserved(&finding.key).is_none()).collect();
+
+        let mut all = self.exception_warnings(Some(&hosts)).await;
+        all.extend(self.table.findings_of_policy(name).into_iter().map(RouteFinding::from));
+        all.extend(of_rules.into_iter().map(RouteFinding::from));
         all.retain(|finding| finding.policy.as_ref() == Some(name) && !self.is_accepted(finding));
         all
     }
@@ -185,9 +198,8 @@ impl State {
     /// Those of the host of `written`, which need not be stored yet.
     pub(super) fn findings_of_host(&self, written: &RuleKey) -> Vec<RouteFinding> {
         let host = &written.origin.host;
-        let prefix = format!("{host}:");
-        let stored = self.under(&prefix).filter_map(|(key, _)| keys::rule_of(key.as_str()));
-        let mut rules: Vec<RuleKey> = stored.filter(|rule| rule != written).collect();
+        let mut rules = self.rules_of_hosts([host]);
+        rules.retain(|rule| rule != written);
         rules.push(written.clone());
         self.rule_findings(Some(host), &rules)
     }

@@ -1,8 +1,8 @@
 //! Which routes use a named policy, by its name or by its `hosts`.
 
 use roo_kv::Key;
-use roo_route::RuleKey;
 use roo_route::policy::PolicyName;
+use roo_route::{HostPattern, RuleKey};
 
 use super::State;
 use crate::store::keys;
@@ -30,8 +30,17 @@ impl State {
 
     /// The keys of the routes that a policy covers by its `hosts`.
     pub(crate) fn covered_by(&self, name: &PolicyName) -> Vec<&Key> {
+        let hosts = self.table.hosts_of(name).map(|hosts| self.table.hosts_within(hosts)).unwrap_or_default();
         let covers = |rule: RuleKey| self.table.host_policies(&rule).contains(&name);
-        let keys = self.has_hosts(name).then(|| self.routes.keys()).into_iter().flatten();
-        keys.filter(|key| keys::rule_of(key.as_str()).is_some_and(covers)).collect()
+        self.keys_of_hosts(hosts).filter(|key| keys::rule_of(key.as_str()).is_some_and(covers)).collect()
+    }
+
+    /// The stored rules of these hosts.
+    pub(crate) fn rules_of_hosts<'a>(&self, hosts: impl IntoIterator<Item = &'a HostPattern>) -> Vec<RuleKey> {
+        self.keys_of_hosts(hosts).filter_map(|key| keys::rule_of(key.as_str())).collect()
+    }
+
+    fn keys_of_hosts<'a>(&self, hosts: impl IntoIterator<Item = &'a HostPattern>) -> impl Iterator<Item = &Key> {
+        hosts.into_iter().flat_map(|host| self.under(&format!("{host}:"))).map(|(key, _)| key)
     }
 }

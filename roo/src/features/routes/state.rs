@@ -93,16 +93,10 @@ impl State {
 
     /// The keys of the routes that name a policy, or that it covers by its `hosts`.
     pub(crate) fn users(&self, name: &PolicyName) -> Vec<&Key> {
-        let mut users = [self.naming(name), self.covered_by(name)].concat();
+        let mut users = [self.routes.naming(name), self.covered_by(name)].concat();
         users.sort();
         users.dedup();
         users
-    }
-
-    /// The keys of the routes that name a policy.
-    pub(crate) fn naming(&self, name: &PolicyName) -> Vec<&Key> {
-        let names = |stored: &Stored| stored.route().is_some_and(|route| route.settings().policies.contains(name));
-        self.routes.iter().filter(|(_, stored)| names(stored)).map(|(key, _)| key).collect()
     }
 
     /// Why a rule answers 503 `route-not-understood`.
@@ -126,7 +120,7 @@ impl State {
     /// findings of its host. Only rules that are `shown` are named.
     pub(crate) async fn warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
         let mut findings = self.findings_of_host(rule);
-        findings.extend(self.exception_warnings(Some(&rule.origin.host)).await);
+        findings.extend(self.exception_warnings(Some(&[&rule.origin.host])).await);
         self.warnings_with(rule, &findings, shown)
     }
 

@@ -6,6 +6,7 @@ use std::ops::Deref;
 use roo_kv::Key;
 use roo_proxy::ChangeLog;
 use roo_route::SWARM_SOURCE_PREFIX;
+use roo_route::policy::PolicyName;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::Stored;
@@ -18,6 +19,8 @@ pub(crate) struct Routes {
     log: ChangeLog<Key>,
     /// The [ID](Target::id) of each target of a route, with the route's key. `None` sorts before all keys, for searches.
     by_target: RedBlackTreeSetSync<(String, Option<Key>)>,
+    /// Each policy that a route names, in the same way.
+    by_policy: RedBlackTreeSetSync<(PolicyName, Option<Key>)>,
     /// How many come from the labels of Swarm services.
     from_swarm: usize,
 }
@@ -25,26 +28,39 @@ pub(crate) struct Routes {
 impl Routes {
     pub(crate) fn insert(&mut self, key: Key, stored: Stored) {
         self.from_swarm -= usize::from(self.has_source(&key, SWARM_SOURCE_PREFIX));
-        self.forget_targets(&key);
+        self.remove_from_indexes(&key);
         for target in stored.route().into_iter().flat_map(Target::of_route) {
             self.by_target.insert_mut((target.id, Some(key.clone())));
         }
+        for policy in stored.route().into_iter().flat_map(|route| &route.settings().policies) {
+            self.by_policy.insert_mut((policy.clone(), Some(key.clone())));
+        }
         self.by_key.insert_mut(key.clone(), stored);
         self.from_swarm += usize::from(self.has_source(&key, SWARM_SOURCE_PREFIX));
-        self.log.record(&key);
+        self.log.record(&key, self.by_key.size());
     }
 
     pub(crate) fn remove(&mut self, key: &Key) {
         self.from_swarm -= usize::from(self.has_source(key, SWARM_SOURCE_PREFIX));
-        self.forget_targets(key);
+        self.remove_from_indexes(key);
         self.by_key.remove_mut(key);
-        self.log.record(key);
+        self.log.record(key, self.by_key.size());
     }
 
-    fn forget_targets(&mut self, key: &Key) {
-        for target in self.by_key.get(key).and_then(Stored::route).into_iter().flat_map(Target::of_route) {
+    fn remove_from_indexes(&mut self, key: &Key) {
+        let Some(route) = self.by_key.get(key).and_then(Stored::route) else { return };
+        for target in Target::of_route(route) {
             self.by_target.remove_mut(&(target.id, Some(key.clone())));
         }
+        for policy in &route.settings().policies {
+            self.by_policy.remove_mut(&(policy.clone(), Some(key.clone())));
+        }
+    }
+
+    /// The keys of the routes that name a policy, sorted.
+    pub(crate) fn naming(&self, policy: &PolicyName) -> Vec<&Key> {
+        let entries = self.by_policy.range((policy.clone(), None)..).take_while(|(name, _)| name == policy);
+        entries.filter_map(|(_, key)| key.as_ref()).collect()
     }
 
     /// The keys of the routes that lead to `target`, to something in it, or to something that contains it.

@@ -85,11 +85,12 @@ pub(crate) fn check_derived_rules(rule: &RuleKey, before: Naming<'_>, after: Nam
     Err(Invalid { field: None, message, hint: Some(hint.to_owned()) })
 }
 
-/// [`check_derived_rules`] for a change of the policies, before any rule is derived. It checks the stored routes, and a route
+/// [`check_derived_rules`] for a change of the policies, before any rule is derived. It checks the `stored` rules, and a route
 /// for each item of `hosts`.
 pub(crate) fn check_exceptions<'a>(
     state: &State,
     policies: impl IntoIterator<Item = (&'a PolicyName, &'a NamedPolicy)>,
+    stored: impl Iterator<Item = RuleKey>,
 ) -> Result<(), Invalid> {
     let (mut after, mut roots) = (RouteTable::default(), Vec::<RuleKey>::new());
     for (name, policy) in policies {
@@ -97,7 +98,7 @@ pub(crate) fn check_exceptions<'a>(
         roots.extend(hosts.filter_map(|host| format!("{host}:http").parse().ok()));
         after.set_policy(name, policy.clone());
     }
-    let stored = state.rules().filter(|_| !roots.is_empty());
+    let stored = stored.filter(|_| !roots.is_empty());
     stored.chain(roots.iter().cloned()).try_for_each(|rule| {
         let named = state.named_by(&rule);
         check_derived_rules(&rule, (&state.table, named), (&after, named))

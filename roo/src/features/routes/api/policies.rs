@@ -133,7 +133,7 @@ pub(crate) async fn remove(
     let Query(query) = query?;
     let before = api.routes.state();
     check_hosts(&before, &rights, &name)?;
-    let users = before.naming(&name);
+    let users = before.routes.naming(&name);
     if !users.is_empty() && !query.force && before.policies.contains_key(&name) {
         return Err(in_use(&name, users.len(), readable_rules(&rights, &users)));
     }
@@ -162,10 +162,19 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     if let Some(field) = policy.newest_field() {
         api.check_field(format!("policy {name}"), field)?;
     }
-    check_merged_size(&state, name, &policy)?;
+    let Some(hosts) = policy.hosts() else {
+        check_merged_size(&state, name, &policy, 0)?;
+        return Ok(policy);
+    };
+
+    let mut affected = state.table.hosts_affected_by(name);
+    affected.extend(state.table.hosts_within(hosts));
+    let rules = state.rules_of_hosts(affected);
+    check_merged_size(&state, name, &policy, rules.iter().filter(|rule| hosts.covers(rule)).count())?;
+
     let others = state.policies.iter().filter_map(|(name, stored)| Some((name, stored.parsed.as_ref().ok()?)));
     let all = others.filter(|(other, _)| *other != name).chain([(name, &policy)]);
-    policy.hosts().map_or(Ok(()), |_| check_exceptions(&state, all)).map_err(invalid_policy)?;
+    check_exceptions(&state, all, rules.into_iter()).map_err(invalid_policy)?;
     Ok(policy)
 }
 
@@ -174,10 +183,15 @@ fn check_hosts(state: &routes::State, rights: &Rights, name: &PolicyName) -> Res
     if rights.admin || !state.has_hosts(name) { Ok(()) } else { Err(rights.admin_only("hosts")) }
 }
 
-fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPolicy) -> Result<(), ApiError> {
-    let stored = state.policy(name);
-    let covered = policy.hosts().map_or(0, |hosts| state.rules().filter(|rule| hosts.covers(rule)).count());
-    routes::check_policy_size(policy, stored, state.naming(name).len() + covered).map_err(invalid_policy)
+/// `covered` is the number of routes that its `hosts` cover.
+fn check_merged_size(
+    state: &routes::State,
+    name: &PolicyName,
+    policy: &NamedPolicy,
+    covered: usize,
+) -> Result<(), ApiError> {
+    let users = state.routes.naming(name).len() + covered;
+    routes::check_policy_size(policy, state.policy(name), users).map_err(invalid_policy)
 }
 
 fn invalid_policy(invalid: routes::Invalid) -> ApiError {
@@ -217,7 +231,8 @@ async fn written(api: &RoutesApi, rights: &Rights, name: &PolicyName, committed:
     let users = state.users(name);
 
     // The planner reads no files. An excepted path keeps the policy if it leads to a script that other paths run too.
-    let unopened = state.exception_findings(None).await.unopened;
+    let hosts = Vec::from_iter(state.table.hosts_affected_by(name));
+    let unopened = state.exception_findings(Some(&hosts)).await.unopened;
     let mut warnings =
         committed.report(rights, |loss| !unopened.iter().any(|(rule, item)| loss.is_for_exception(rule, item)));
     if let Some(plan) = &committed.plan {

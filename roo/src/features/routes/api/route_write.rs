@@ -152,7 +152,7 @@ pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, committed: &Commi
         let host = &rule.origin.host;
         if !findings.contains_key(host) {
             let mut of_host = state.findings_of_host(&rule);
-            of_host.extend(state.exception_warnings(Some(host)).await);
+            of_host.extend(state.exception_warnings(Some(&[host])).await);
             findings.insert(host.clone(), of_host);
         }
 

@@ -5,7 +5,7 @@
 //!
 //! A closed route serves no request, so its versions are compared by their fields. So are limits and HSTS, whose loss is a note.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use roo_proxy::{Admission, AdmissionCause, InheritanceEffect, RouteTable};
 use roo_route::{Route, RuleKey};
@@ -81,7 +81,7 @@ impl Tables<'_> {
         for (name, policy) in &self.change.policies {
             if let Some(policy) = policy
                 && !self.before.policies.contains_key(name)
-                && !self.before.naming(name).is_empty()
+                && !self.before.routes.naming(name).is_empty()
             {
                 table.set_policy(name, policy.clone());
             }
@@ -225,10 +225,11 @@ impl Tables<'_> {
             return Vec::new();
         }
 
-        let rules: Vec<RuleKey> = match self.change.policies.is_empty() {
-            true => self.change.routes.keys().cloned().collect(),
-            false => self.after.rules().collect(),
-        };
+        let tables = [&self.before.table, &self.after.table];
+        let hosts = self.change.policies.keys().flat_map(|name| tables.map(|table| table.hosts_affected_by(name)));
+        let mut rules: BTreeSet<RuleKey> = self.change.routes.keys().cloned().collect();
+        rules.extend(self.after.rules_of_hosts(hosts.flatten()));
+
         let closed = rules.iter().filter_map(|rule| {
             let reason = self.after.closed(rule).filter(|_| self.before.closed(rule).is_none())?;
             let written = self.after.routes.get(&keys::rule(rule))?.route()?;

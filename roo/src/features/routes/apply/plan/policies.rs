@@ -114,7 +114,7 @@ impl Planner<'_> {
         let is_changed = |(name, policy): &(_, &NamedPolicy)| self.before.policies.get(*name) != Some(policy);
         let Some((name, _)) = listed.find(|it| it.1.hosts().is_some() && is_changed(it)) else { return Ok(()) };
         let problem = |invalid| Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]);
-        validate::check_exceptions(&self.after.state, all).map_err(problem)
+        validate::check_exceptions(&self.after.state, all, self.after.state.rules()).map_err(problem)
     }
 
     /// Only an administrator may replace or remove a policy that has `hosts`.
