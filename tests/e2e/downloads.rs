@@ -43,8 +43,13 @@ async fn send_video(mut socket: TcpStream) -> Result<()> {
     Ok(())
 }
 
-/// The file in which `strace -ff` records the node's only worker.
-fn trace_of_worker(context: &Context, node: &Node) -> Result<PathBuf> {
+/// The command that records the system calls of a node. With `-D`, the node and not strace is the test's child.
+pub(crate) fn strace(context: &Context) -> [String; 7] {
+    ["strace", "-D", "-ff", "-e", "raw=all", "-o", &context.path("trace").to_string_lossy()].map(String::from)
+}
+
+/// The file in which [`strace`] records the node's only worker.
+pub(crate) fn trace_of_worker(context: &Context, node: &Node) -> Result<PathBuf> {
     let process = node.process.id().context("the node runs")?;
     for thread in std::fs::read_dir(format!("/proc/{process}/task"))? {
         let thread = thread?;
@@ -70,10 +75,7 @@ async fn download_by_http2(node: &Node) -> Result<()> {
 #[tokio::test]
 async fn a_large_response_by_http2_takes_at_most_20_system_calls_for_each_mib() -> Result<()> {
     let context = Context::new();
-    // With `-D`, the node and not strace is the test's child.
-    let strace =
-        ["strace", "-D", "-ff", "-e", "raw=all", "-o", &context.path("trace").to_string_lossy()].map(String::from);
-    let node = Start::new(&context, "node").under(strace).spawn().await?;
+    let node = Start::new(&context, "node").under(strace(&context)).spawn().await?;
     node.ready().await?;
     node.route(&format!("{HOST}:https"), &format!("http://{}", video_server().await?)).await?;
     let trace = trace_of_worker(&context, &node)?;

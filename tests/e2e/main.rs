@@ -105,5 +105,6 @@ mod upgrade;
 mod versions;
 mod waiting;
 mod watch;
+mod zero_copy;
 
 use roo_test_support::{self as support, shim};

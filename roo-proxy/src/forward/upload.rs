@@ -15,9 +15,11 @@ use crate::codec::Response;
 use crate::message::failure::Failure;
 use crate::net::budget::{Charge, Memory, Stall};
 use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
+use crate::net::fairness::{ZERO_COPY_TURN_BYTES, yield_to_sockets};
+use crate::net::pipe::{Pipe, ZERO_COPY_BYTES_MIN};
 use crate::net::socket_buffers::{ReceiveBuffer, SendBuffer};
 use crate::net::spool::PIECE_BYTES;
-use crate::net::stream::HasSocket;
+use crate::net::stream::{HasSocket, Wire};
 use crate::net::upload_buffer;
 use crate::upstream::connection::{Connection, UpstreamStream};
 
@@ -29,6 +31,15 @@ pub(crate) trait Downstream {
     ///
     /// What is wrong with the body.
     fn poll_body(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, Failure>>;
+
+    /// Takes up to `size` bytes of the body by `splice`, but never its end. `None` if [`Self::poll_body`] must read them.
+    ///
+    /// # Errors
+    ///
+    /// What is wrong with the body.
+    fn fill_pipe(&mut self, _size: usize) -> Result<Option<Pipe>, Failure> {
+        Ok(None)
+    }
 
     /// Keeps the client company while an upstream is waited for; ready if it has hung up.
     fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()>;
@@ -85,6 +96,9 @@ impl Body {
 /// Bytes of a body that are kept for another try.
 const KEPT_MAX: usize = 64 * 1024;
 
+/// A body moves by `splice` once so much of it was sent. By then it cannot be sent again.
+const SPLICED_AFTER_BYTES: usize = 2 * ZERO_COPY_BYTES_MIN;
+
 /// What is still to be sent.
 pub(crate) struct Upload {
     out: BytesMut,
@@ -110,9 +124,11 @@ pub(crate) struct Upload {
     waiting: Option<Box<Waiting>>,
 }
 
-/// The state of an upload that has had to wait.
+/// The state of an upload that is large, or has had to wait.
 #[derive(Default)]
 struct Waiting {
+    /// Bytes on their way by `splice`. While it has any, [`Upload::out`] has none.
+    pipe: Option<Pipe>,
     stall: Stall,
     source: ReceiveBuffer,
     sink: SendBuffer,
@@ -204,6 +220,7 @@ impl Upload {
     pub(crate) fn refuse(&mut self) {
         self.refused = true;
         if let Some(waiting) = &mut self.waiting {
+            waiting.pipe = None;
             waiting.stall.clear();
         }
     }
@@ -230,7 +247,9 @@ impl Upload {
         upstream: &mut UpstreamStream,
     ) -> Poll<Result<(), UploadFault>> {
         while !self.is_over() {
-            let waits = self.more && self.fill(context, client)?;
+            let may_splice = self.body_bytes >= SPLICED_AFTER_BYTES && self.more && self.out.is_empty();
+            let has_spliced = may_splice && ready!(self.poll_splice(context, client, upstream))?;
+            let waits = self.more && self.fill(context, client, has_spliced)?;
             if !self.out.is_empty() {
                 self.starved = false;
                 let Poll::Ready(written) = Pin::new(&mut *upstream).poll_write(context, &self.out) else {
@@ -261,6 +280,38 @@ impl Upload {
             }
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Moves the body by `splice`, if both connections allow that. Ready once the next bytes must be read instead. Returns
+    /// whether any have moved.
+    #[inline(never)]
+    fn poll_splice<D: Downstream>(
+        &mut self,
+        context: &mut Context<'_>,
+        client: &mut D,
+        upstream: &mut UpstreamStream,
+    ) -> Poll<Result<bool, UploadFault>> {
+        let Some(stream) = upstream.plain().filter(|_| self.kept.is_none()) else { return Poll::Ready(Ok(false)) };
+        let mut moved = 0;
+        loop {
+            let waiting = self.waiting.get_or_insert_default();
+            if waiting.pipe.is_none() && Memory::current() == Memory::Roomy {
+                if moved >= ZERO_COPY_TURN_BYTES {
+                    return yield_to_sockets(context);
+                }
+                waiting.pipe = client.fill_pipe(self.body_bytes / 2).map_err(UploadFault::Client)?;
+                self.body_bytes = self.body_bytes.saturating_add(waiting.pipe.as_ref().map_or(0, Pipe::len));
+            }
+            let Some(pipe) = &mut waiting.pipe else { return Poll::Ready(Ok(moved > 0)) };
+
+            self.starved = false;
+            match stream.poll_send_with(context, |socket| pipe.send(socket)) {
+                Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(UploadFault::Upstream)),
+                Poll::Ready(Ok(bytes)) => moved += bytes as u64,
+                Poll::Pending => return self.poll_evicted(context, client, upstream).map_ok(|()| false),
+            }
+            waiting.pipe = waiting.pipe.take().and_then(Pipe::or_release);
+        }
     }
 
     /// The application may take minutes to answer, and the copy for another try stays that long.
@@ -299,6 +350,7 @@ impl Upload {
             client.socket().into_iter().for_each(|socket| waiting.source.drained(socket, read));
         } else {
             bytes += client.socket().map_or(0, |socket| waiting.source.blocked(socket, read)) + client.unread_bytes();
+            bytes += waiting.pipe.as_ref().map_or(0, Pipe::len);
             bytes += self.out.capacity() + upstream.socket().map_or(0, |socket| waiting.sink.blocked(socket));
         }
         if bytes == 0 {
@@ -345,15 +397,22 @@ impl Upload {
         upstream.activity.poll_expired(context)
     }
 
-    /// Takes what the client has sent, up to a bound; whether more is to be waited for.
-    fn fill<D: Downstream>(&mut self, context: &mut Context<'_>, client: &mut D) -> Result<bool, UploadFault> {
+    /// Takes what the client has sent, up to a bound; whether more is to be waited for. If the upload `has_spliced`, it
+    /// takes little, so that `splice` soon goes on.
+    fn fill<D: Downstream>(
+        &mut self,
+        context: &mut Context<'_>,
+        client: &mut D,
+        has_spliced: bool,
+    ) -> Result<bool, UploadFault> {
         if Memory::current() == Memory::Short && self.out.is_empty() && self.out.capacity() > 2 * BUFFER_BYTES {
             self.out = BytesMut::new();
         }
 
         // Writes grow with what the upstream has taken. The last piece may exceed the bound by one buffer.
         let bound_max = Memory::current().read_bytes_max().min(PIECE_BYTES - BUFFER_BYTES);
-        let bound = (self.body_bytes / 2).clamp(BUFFER_BYTES, bound_max);
+        let wanted = if has_spliced { BUFFER_BYTES } else { self.body_bytes / 2 };
+        let bound = wanted.clamp(BUFFER_BYTES, bound_max);
         if self.out.capacity() == 0 && bound + BUFFER_BYTES == PIECE_BYTES {
             self.out = upload_buffer::take();
         }

@@ -1,6 +1,6 @@
 //! Buffers of one worker, lent to connections while bytes move and given back while they wait.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::task::{Context, Poll};
 use std::{io, pin::Pin};
 
@@ -17,16 +17,20 @@ pub(crate) struct Buffers {
     kept: RefCell<Vec<BytesMut>>,
     /// Further buffers are freed.
     kept_max: usize,
-    /// For large reads. A fast download returns its buffer thousands of times a second, so one is kept.
-    large: Cell<BytesMut>,
+    /// For large reads and writes, the oldest first. A fast download returns its buffer thousands of times a second.
+    large: RefCell<Vec<BytesMut>>,
 }
 
 /// Bytes of one buffer: a head and a small body, or a full record of TLS.
 pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
+/// A worker keeps one large buffer for so many small ones.
+const SMALL_PER_LARGE: usize = 16;
+
 impl Default for Buffers {
     fn default() -> Buffers {
-        Buffers { kept: RefCell::default(), kept_max: WorkerLimits::current().socket_buffers, large: Cell::default() }
+        let kept_max = WorkerLimits::current().socket_buffers;
+        Buffers { kept: RefCell::default(), kept_max, large: RefCell::default() }
     }
 }
 
@@ -52,13 +56,28 @@ impl Buffers {
         }
         // The next request would hold a grown buffer for its head, for as long as its response lasts.
         if buffer.capacity() > BUFFER_BYTES {
-            return;
+            return self.give_large(buffer);
         }
 
         let mut kept = self.kept.borrow_mut();
         if kept.len() < self.kept_max {
             kept.push(buffer);
         }
+    }
+
+    /// Makes room for `additional` bytes, if necessary by moving the content to another buffer of this worker.
+    #[inline]
+    pub(crate) fn reserve(&self, buffer: &mut BytesMut, additional: usize) {
+        if buffer.try_reclaim(additional) {
+            return;
+        }
+
+        let mut larger = match buffer.len() + additional {
+            ..=BUFFER_BYTES => self.take(),
+            bytes => self.take_large(bytes.next_power_of_two()),
+        };
+        larger.extend_from_slice(buffer);
+        self.give(std::mem::replace(buffer, larger));
     }
 
     /// Reads into a connection's buffer, which it gets from here and gives back here if nothing has come.
@@ -105,15 +124,33 @@ impl Buffers {
 
         let read = poll_read_buf(Pin::new(stream), context, buffer);
         if buffer.is_empty() {
-            self.large.set(std::mem::take(buffer));
+            self.give(std::mem::take(buffer));
         }
         read
     }
 
-    /// The kept buffer is not used if it is much larger than `room`, because a slow client would then hold all of it.
+    /// A kept buffer is not used if it is much larger than `room`, because a slow client would then hold all of it.
     fn take_large(&self, room: usize) -> BytesMut {
-        let kept = self.large.take();
-        if (room..=2 * room).contains(&kept.capacity()) { kept } else { BytesMut::with_capacity(room) }
+        let mut large = self.large.borrow_mut();
+        match large.iter().rposition(|kept| (room..2 * room).contains(&kept.capacity())) {
+            Some(place) => large.remove(place),
+            None => BytesMut::with_capacity(room),
+        }
+    }
+
+    #[inline(never)]
+    fn give_large(&self, mut buffer: BytesMut) {
+        // Asking for more than the capacity brings back what was cut off at the front, so that the size is the true one.
+        let _ = buffer.try_reclaim(buffer.capacity() + 1);
+        if buffer.capacity() > Memory::current().read_bytes_max() {
+            return;
+        }
+
+        let mut large = self.large.borrow_mut();
+        if large.len() >= self.kept_max.div_ceil(SMALL_PER_LARGE).max(1) {
+            large.remove(0);
+        }
+        large.push(buffer);
     }
 }
 
@@ -154,6 +191,23 @@ mod tests {
         let again = buffers.take();
         assert!(again.is_empty() && again.capacity() >= BUFFER_BYTES);
         assert!(buffers.kept.borrow().is_empty());
+    }
+
+    #[test]
+    fn a_grown_buffer_is_lent_again_only_for_as_many_bytes() {
+        let buffers = Buffers::default();
+        let mut buffer = buffers.take();
+        buffer.extend_from_slice(b"head");
+        buffers.reserve(&mut buffer, 3 * BUFFER_BYTES);
+        assert_eq!(buffer, "head");
+
+        let address = buffer.as_ptr();
+        buffer.advance(2);
+        buffers.give(buffer);
+        assert_eq!(buffers.take().capacity(), BUFFER_BYTES);
+        assert_ne!(buffers.take_large(2 * BUFFER_BYTES).as_ptr(), address);
+        assert_eq!(buffers.large.borrow()[0].as_ptr(), address);
+        assert_eq!(buffers.take_large(3 * BUFFER_BYTES).capacity(), 4 * BUFFER_BYTES);
     }
 
     #[test]

@@ -15,6 +15,9 @@ use super::handshake_share;
 /// What a transfer may move before the other connections get their turn: about 0.2 ms of CPU time with TLS.
 pub(crate) const TRANSFER_TURN_BYTES: u64 = 256 * 1024;
 
+/// The same for bytes that move by `splice` or `sendfile`.
+pub(crate) const ZERO_COPY_TURN_BYTES: u64 = 1024 * 1024;
+
 /// What a response compresses or reads ahead before it first waits. Most pages never do.
 const FIRST_TURN_BYTES: usize = 64 * 1024;
 /// The same for each further turn: about 0.3 ms of gzip.

@@ -17,7 +17,7 @@ pub(crate) mod handshake_share;
 pub(crate) mod idle_timeouts;
 pub(crate) mod keepalive;
 pub(crate) mod listener;
-mod pipe;
+pub(crate) mod pipe;
 #[cfg(test)]
 mod pipe_test;
 mod queue_watch;

@@ -13,7 +13,10 @@ use tokio::net::TcpStream;
 
 use super::descriptors::{outside_reserve, unreserved};
 
-const PIPE_BYTES: usize = 256 * 1024;
+pub(crate) const PIPE_BYTES: usize = 256 * 1024;
+
+/// Fewer bytes of an HTTP body are copied, which takes fewer system calls.
+pub(crate) const ZERO_COPY_BYTES_MIN: usize = 64 * 1024;
 
 /// Of the process. Beyond 64 MiB of pipes (`fs.pipe-user-pages-soft`), Linux shrinks the new pipes of all programs of a user.
 const PIPES_MAX: usize = 64;
@@ -31,7 +34,7 @@ thread_local! {
 }
 
 /// Outside this module, a pipe always has bytes.
-pub(super) struct Pipe {
+pub(crate) struct Pipe {
     output: OwnedFd,
     input: OwnedFd,
     bytes: usize,
@@ -53,7 +56,7 @@ impl Pipe {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes
     }
 
@@ -61,16 +64,22 @@ impl Pipe {
     pub(super) fn poll_send(&mut self, context: &mut Context<'_>, to: &TcpStream) -> Poll<io::Result<usize>> {
         loop {
             ready!(to.poll_write_ready(context))?;
-            let send = || Ok(splice(&self.output, None, to, None, self.bytes, SpliceFlags::NONBLOCK)?);
-            match to.try_io(Interest::WRITABLE, send) {
+            match to.try_io(Interest::WRITABLE, || self.send(to)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(sent.inspect(|bytes| self.bytes -= bytes)),
+                sent => return Poll::Ready(sent),
             }
         }
     }
 
+    /// As [`Pipe::poll_send`], but fails with `WouldBlock` instead of waiting.
+    pub(crate) fn send(&mut self, to: &TcpStream) -> io::Result<usize> {
+        let sent = splice(&self.output, None, to, None, self.bytes, SpliceFlags::NONBLOCK)?;
+        self.bytes -= sent;
+        Ok(sent)
+    }
+
     /// Gives an empty pipe back to the worker.
-    pub(super) fn or_release(self) -> Option<Pipe> {
+    pub(crate) fn or_release(self) -> Option<Pipe> {
         if self.bytes > 0 {
             return Some(self);
         }

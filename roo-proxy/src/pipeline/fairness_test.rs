@@ -12,7 +12,7 @@ use tokio::net::UnixStream;
 use tokio::runtime::LocalRuntime;
 use tokio::task::spawn_local;
 
-use super::body::BodyTransform;
+use super::body::{BodyTransform, Transform};
 use super::{StreamedBody, TransformedBody};
 use crate::codec::{Decoder, Framing};
 use crate::net::buffer::Buffers;
@@ -47,14 +47,14 @@ async fn proxied(counter: Counter) {
     let mut upstream = Connection::new(UpstreamStream::Released { has_failed: false }, Sweep::new().activity(), key);
     upstream.input = BytesMut::zeroed(BODY_BYTES);
     let (buffers, mut decoder) = (Buffers::default(), Decoder::new(Framing::Length(BODY_BYTES as u64)));
-    let mut body = TransformedBody::new(Box::new(counter));
+    let mut body = TransformedBody::new(Transform { transform: Box::new(counter), comparison: None });
     assert!(poll_fn(|context| body.poll_output(context, &buffers, &mut decoder, &mut upstream)).await.is_ok());
 }
 
 async fn file(counter: Counter) {
     let mut body =
         StreamedBody::new(BODY_BYTES as u64, stream::iter([Ok(Bytes::from(vec![0; BODY_BYTES]))]).boxed_local());
-    body.transform = Some(Box::new(counter));
+    body.transform = Some(Transform { transform: Box::new(counter), comparison: None });
     while poll_fn(|context| body.poll_next(context)).await.unwrap().is_some() {}
 }
 

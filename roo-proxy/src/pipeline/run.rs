@@ -3,15 +3,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::header::DATE;
 use http::{HeaderName, Response};
 use tokio::time::{Instant, timeout_at};
 
 use super::StreamedBody;
-use super::body::{BodyTransform, TransformedBody};
+use super::body::{BodyTransform, Transform, TransformedBody};
 use super::context::{LocalReply, RequestContext};
 use super::policies::cache;
+use super::policies::cache::copies::{self, Repeated, Source};
 use super::policies::wake::Wake;
 use super::policies::{self, Decision, Download, Policy, Replacement};
 use super::response::ResponseHead;
@@ -40,7 +41,7 @@ pub(crate) struct PolicyRun<'a> {
     /// Set when a phase ends in [`SendError::Intercepted`].
     interception: Option<Interception>,
     response_headers: HeaderEdits,
-    transform: Option<Box<dyn BodyTransform>>,
+    transform: Option<Transform>,
 }
 
 enum Interception {
@@ -235,15 +236,28 @@ impl<'a> PolicyRun<'a> {
             self.interception = Some(Interception::Replacement(replacement));
             return None;
         }
-        (self.response_headers, self.transform) = self.edits(head);
-        if self.transform.is_some() {
-            response.fields.retain(|field| field.kind != Kind::ContentLength);
-        }
-        if framing == Framing::None {
-            self.transform = None;
-        }
+        let (edits, transform) = self.edits(head);
+        self.response_headers = edits;
+        let Some(transform) = transform else {
+            self.response_headers.apply_to_fields(&mut response.fields);
+            return Some(framing);
+        };
+
+        let repeated = match framing {
+            Framing::Length(length) => {
+                Repeated::of(&self.context, Source::Upstream, response.status, &response.fields, length)
+            }
+            _ => None,
+        };
+        response.fields.retain(|field| field.kind != Kind::ContentLength);
         self.response_headers.apply_to_fields(&mut response.fields);
-        Some(if self.transform.is_some() { Framing::Chunked } else { framing })
+        if framing == Framing::None {
+            return Some(framing);
+        }
+
+        let repeated = repeated.map(|body| body.sent_with(&response.fields));
+        self.transform = Some(copies::for_repeated(&self.context, repeated, transform));
+        Some(Framing::Chunked)
     }
 
     /// The transform that [`PolicyRun::on_response`] has set up.
@@ -334,12 +348,20 @@ impl<'a> PolicyRun<'a> {
         cached: Option<&Head>,
     ) -> Option<Response<Bytes>> {
         let status = response.status().as_u16();
-        let (edits, mut transform) = {
+        let (edits, transform, repeated) = {
             let fields = fields_of(&response);
             let mut head = ResponseHead::new(status, &fields, instance);
             let streamed = self.context.streamed_body.as_ref();
-            head.local_body_bytes = streamed.map_or(Some(response.body().len() as u64), |body| body.length);
-            self.edits(head)
+            let length = streamed.map_or(Some(response.body().len() as u64), |body| body.length);
+            head.local_body_bytes = length;
+            let (edits, transform) = self.edits(head);
+
+            let source = if instance.is_some() { Source::Download } else { Source::File };
+            let is_file = transform.is_some() && cached.is_none() && streamed.is_none_or(|body| body.is_file());
+            let repeated = length
+                .filter(|_| is_file)
+                .and_then(|length| Repeated::of(&self.context, source, status, &fields, length));
+            (edits, transform, repeated)
         };
 
         // A policy may have copied these, and those below, from the response to a subrequest.
@@ -351,18 +373,22 @@ impl<'a> PolicyRun<'a> {
             response.headers_mut().remove(name);
         }
 
-        if let Some(cached) = cached.filter(|cached| cached.status == response.status()) {
-            transform =
-                transform.and_then(|it| cache::reuse_coding(&mut self.context, cached.body_id, &mut response, it));
-        }
+        let transform = match (transform, cached.filter(|cached| cached.status == response.status())) {
+            (None, _) => None,
+            (Some(transform), Some(cached)) => {
+                copies::for_cached(&mut self.context, cached.body_id, &mut response, transform)
+            }
+            (Some(transform), None) => {
+                let repeated = repeated.map(|body| body.sent_with(&fields_of(&response)));
+                Some(copies::for_repeated(&self.context, repeated, transform))
+            }
+        };
         if matches!(status, 204 | 304) {
             response.body_mut().clear();
         } else if let Some(body) = &mut self.context.streamed_body {
             body.transform = transform;
-        } else if let Some(mut transform) = transform {
-            let mut body = BytesMut::new();
-            transform.write(response.body(), &mut body).and_then(|()| transform.finish(&mut body)).ok()?;
-            *response.body_mut() = body.freeze();
+        } else if let Some(transform) = transform {
+            *response.body_mut() = transform.apply(response.body()).ok()?;
         }
 
         Some(response)

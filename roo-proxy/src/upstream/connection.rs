@@ -87,6 +87,13 @@ impl HasSocket for UpstreamStream {
 }
 
 impl Wire for UpstreamStream {
+    fn plain(&mut self) -> Option<&mut Stream> {
+        match self {
+            UpstreamStream::Plain(stream) => stream.plain(),
+            _ => None,
+        }
+    }
+
     #[inline(always)]
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match self {

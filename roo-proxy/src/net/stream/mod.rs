@@ -7,6 +7,7 @@
 //! | [`prefetch`] | reads several TLS records of an upload at once |
 //! | [`mod@write`] | writes, and joins small writes into one packet |
 //! | [`blocked`] | charges a client's blocked write to the memory budget, and paces HTTP/2 |
+//! | [`zero_copy`] | moves large bodies by `splice` and `sendfile` |
 
 mod blocked;
 mod prefetch;
@@ -15,6 +16,7 @@ mod read;
 mod stream_test;
 mod traits;
 mod write;
+mod zero_copy;
 
 use std::io;
 use std::os::fd::AsFd;
@@ -92,6 +94,11 @@ impl HasSocket for Stream {
 }
 
 impl Wire for Stream {
+    #[inline]
+    fn plain(&mut self) -> Option<&mut Stream> {
+        (!self.is_holding && self.held.is_empty()).then_some(self)
+    }
+
     #[inline]
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
         // With held bytes the caller must try a read, because a read that finds nothing sends them.

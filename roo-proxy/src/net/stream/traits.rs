@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
 
+use super::Stream;
 use crate::net::send_rate;
 
 /// A stream that may have a TCP socket of its own.
@@ -62,6 +63,12 @@ impl HasSocket for TcpStream {
 pub(crate) trait Wire: HasSocket + AsyncRead + AsyncWrite + Unpin {
     /// Pending where a read would be, and the task is woken likewise. Ready says no more than that a read is worth trying.
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()>;
+
+    /// The TCP stream, if no TLS or other protocol lies above it. Bytes may then move by `splice` and `sendfile`.
+    #[inline(always)]
+    fn plain(&mut self) -> Option<&mut Stream> {
+        None
+    }
 
     /// Ready once the kernel holds little that is unsent, for the client's rate. Returns how much to write before the next
     /// call. The wait is charged to the memory budget, and fails on eviction.

@@ -30,7 +30,7 @@ impl<S: AsFd> Stream<S> {
         self.is_full
     }
 
-    fn wrote(&self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    pub(super) fn wrote(&self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes @ 1..)) = result {
             self.activity.wrote(bytes);
         }

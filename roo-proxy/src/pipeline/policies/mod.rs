@@ -34,7 +34,9 @@ use futures_util::future::LocalBoxFuture;
 use http::Response;
 
 pub(crate) use self::auth::oidc::endpoint_rule;
+pub(super) use self::compress::encoding::Encoding;
 pub(super) use self::files::accel_redirect::{Directories, Download};
+pub(super) use self::files::body::FileBody;
 pub(crate) use self::files::explain_lookup;
 use super::context::{LocalReply, RequestContext};
 use super::explain::Explainer;

@@ -14,9 +14,11 @@ use crate::message::streaming;
 use crate::net::budget::{Memory, Reservation, Stall, admission::reserve};
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Phase;
-use crate::net::fairness::{TRANSFER_TURN_BYTES, yield_to_sockets};
+use crate::net::fairness::{TRANSFER_TURN_BYTES, ZERO_COPY_TURN_BYTES, yield_to_sockets};
 use crate::net::idle_timeouts::Patience;
 use crate::net::keepalive;
+use crate::net::pipe::{Pipe, ZERO_COPY_BYTES_MIN};
+use crate::net::stream::Wire;
 use crate::pipeline::TransformedBody;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
@@ -46,6 +48,10 @@ pub(super) struct Relay {
     bytes_ahead: u64,
     /// The size of the last read.
     room: usize,
+    /// How many bytes the last read has brought.
+    last_read: usize,
+    /// Bytes on their way by `splice`. `body` has counted them, and they come before the upstream's input and spool.
+    pipe: Option<Pipe>,
     /// For a large body, until it has a charge.
     reservation: Option<Reservation>,
     slow: Option<Box<SlowClient>>,
@@ -103,6 +109,8 @@ impl Relay {
         let body = Decoder::tolerant(kind.framing);
         Relay {
             room: upstream.input.capacity(),
+            last_read: upstream.input.len(),
+            pipe: None,
             upstream,
             upload,
             body,
@@ -156,12 +164,14 @@ impl Relay {
         self.slow = None;
         self.reusable &= self.upstream.spool.take().is_none();
         record.received = client.received();
-        record.sent = self.transformed.as_ref().map_or(self.body.content(), |transformed| transformed.sent());
+        record.sent = self.transformed.as_ref().map_or(self.passed_bytes(), |transformed| transformed.sent());
         record.end = sent.map_or_else(End::from, |()| End::Whole);
         if let Err(Abort::Truncated(Some(malformed))) = sent {
             record.invalid_body(malformed);
         }
-        client.finish(record.end, Some(&mut self.upstream)).await;
+        // Bytes in a pipe are unsent although the upstream's input is empty. Without an upstream, `finish` assumes unsent bytes.
+        let has_pipe = self.pipe.take().is_some();
+        client.finish(record.end, (!has_pipe).then_some(&mut *self.upstream)).await;
 
         if sent.is_ok() && self.upload.has_rest(record.status) {
             // The duration of a request ends with its response.
@@ -250,6 +260,15 @@ impl Relay {
         }
     }
 
+    fn piped_bytes(&self) -> usize {
+        self.pipe.as_ref().map_or(0, Pipe::len)
+    }
+
+    /// The upstream's bytes that were passed on.
+    fn passed_bytes(&self) -> u64 {
+        self.body.content() - self.piped_bytes() as u64
+    }
+
     fn waits_for_client(&self) -> bool {
         self.is_blocked || self.upload.starved && !self.upload.is_over()
     }
@@ -279,6 +298,8 @@ impl Relay {
     ) -> Poll<()> {
         let worker = &*connection.worker;
         let has_length = matches!(self.kind.framing, Framing::Length(_));
+        let piped = self.piped_bytes();
+        let progress = self.passed_bytes() + self.bytes_ahead;
         let slow = self.slow.get_or_insert_with(|| {
             let limit = read_ahead::limit(&entry.route, self.kind.framing, self.kind.is_media);
             let reads_ahead = limit > 0 && self.kind.may_buffer && self.upstream.http2().is_none();
@@ -325,9 +346,8 @@ impl Relay {
         }
         let unread = expected.min(self.upstream.unread_bytes() as u64) as usize;
         let spooled = self.upstream.spool.as_ref().map_or(0, |spool| spool.memory_bytes());
-        let transformed = self.transformed.as_ref().map_or(0, |transformed| transformed.available());
-        let progress = self.body.content() + self.bytes_ahead;
-        let held = admission::EXCHANGE_BYTES + unread + spooled + buffered + transformed + queued;
+        let transformed = self.transformed.as_ref().map_or(0, |transformed| transformed.held_bytes());
+        let held = admission::EXCHANGE_BYTES + unread + spooled + buffered + piped + transformed + queued;
         slow.stall.poll_evicted(context, progress, held)
     }
 
@@ -346,8 +366,14 @@ impl Relay {
         }
 
         let buffers = &connection.worker.buffers;
-        let turn_end = self.body.content() + TRANSFER_TURN_BYTES;
+        let turn_start = self.body.content();
+        let mut turn_bytes = TRANSFER_TURN_BYTES;
         while !self.has_ended {
+            if self.pipe.is_some() {
+                ready!(self.poll_empty_pipe(context, client))?;
+                turn_bytes = ZERO_COPY_TURN_BYTES;
+            }
+
             self.is_blocked = false;
             if let Some(transformed) = &mut self.transformed {
                 match transformed.poll_output(context, buffers, &mut self.body, &mut self.upstream) {
@@ -373,17 +399,21 @@ impl Relay {
                     self.has_ended = ready!(sent)? == More::No;
                 }
                 Step::End => self.end(client)?,
-                Step::More if self.body.content() >= turn_end => return yield_to_sockets(context),
+                Step::More if self.body.content() - turn_start >= turn_bytes => return yield_to_sockets(context),
                 Step::More => {
                     ready!(self.poll_wants_more(context, connection, client))?;
                     // Reads grow with what the client has taken.
                     let proven = (connection.activity.bytes().1 / 2).max(2 * BUFFER_BYTES as u64);
-                    self.room = buffers.room(self.body.expects().min(client.read_bytes_max()).min(proven));
+                    self.room = buffers.room(self.expected_bytes().min(client.read_bytes_max()).min(proven));
+                    if self.room >= ZERO_COPY_BYTES_MIN && self.fill_pipe(client)? {
+                        continue;
+                    }
+
                     match self.upstream.poll_read_body(buffers, context, self.room) {
                         // Only an orderly close ends a body without a length.
                         Poll::Ready(Ok(0)) if self.body.closed() => self.end(client)?,
                         Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(Abort::Truncated(None))),
-                        Poll::Ready(Ok(_)) => {}
+                        Poll::Ready(Ok(bytes)) => self.last_read = bytes,
                         Poll::Pending => return self.poll_idle(context, client),
                     }
                 }
@@ -392,6 +422,41 @@ impl Relay {
 
         self.is_blocked = true;
         client.poll_flush(context)
+    }
+
+    /// How much the next read may bring. The size of a chunk says nothing about the chunks behind it, so a large read of
+    /// a chunked body is followed by a larger one.
+    fn expected_bytes(&self) -> u64 {
+        if self.kind.framing == Framing::Chunked && self.last_read >= BUFFER_BYTES / 2 {
+            return self.body.expects().max(4 * self.last_read.next_power_of_two() as u64);
+        }
+        self.body.expects()
+    }
+
+    /// Takes the next bytes by `splice`, if both connections allow that. `false` if they must be read instead.
+    fn fill_pipe(&mut self, client: &mut impl Responder) -> Result<bool, Abort> {
+        if !matches!(self.kind.framing, Framing::Length(_)) || self.upstream.spool.is_some() {
+            return Ok(false);
+        }
+        let size = client.zero_copy_bytes(self.body.expects()).min(self.room);
+        let Some(stream) = self.upstream.stream.plain().filter(|_| size > 0) else { return Ok(false) };
+
+        self.pipe = stream.fill_pipe(size).map_err(|_| Abort::Truncated(None))?;
+        self.body.took(self.piped_bytes());
+        Ok(self.pipe.is_some())
+    }
+
+    #[inline(never)]
+    fn poll_empty_pipe(&mut self, context: &mut Context<'_>, client: &mut impl Responder) -> Poll<Result<(), Abort>> {
+        self.is_blocked = true;
+        while let Some(pipe) = &mut self.pipe {
+            if ready!(client.poll_send_with(context, |socket| pipe.send(socket)))? == 0 {
+                return Poll::Ready(Err(Abort::ClientGone));
+            }
+            self.upstream.activity.moved();
+            self.pipe = self.pipe.take().and_then(Pipe::or_release);
+        }
+        Poll::Ready(Ok(()))
     }
 
     /// Ready once the next bytes should be read from the upstream.

@@ -1,11 +1,13 @@
 //! What the request loop needs from an HTTP version.
 
+use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use roo_route::Route;
+use tokio::net::TcpStream;
 
 use crate::codec::{Decoder, Framing, Malformed, Request, Response};
 use crate::forward::buffer::BufferedBody;
@@ -84,6 +86,21 @@ pub(crate) trait Responder: Downstream {
     /// Sends the front of a piece of a [streamed](LocalResponse::streamed) local body, and removes that from `piece`.
     /// `sent` is the length of the body before `piece`.
     fn poll_send_local(&mut self, context: &mut Context<'_>, piece: &mut Bytes, sent: u64) -> Poll<Result<(), Abort>>;
+
+    /// How many of the body's last `rest` bytes may go to [`poll_send_with`](Self::poll_send_with). None may, unless the
+    /// body has a length and the client uses HTTP/1 without TLS.
+    fn zero_copy_bytes(&mut self, _rest: u64) -> usize {
+        0
+    }
+
+    /// Writes what is queued, and then lets `send` write bytes of the body to the socket. Returns how many.
+    fn poll_send_with(
+        &mut self,
+        _: &mut Context<'_>,
+        _send: impl FnMut(&TcpStream) -> io::Result<usize>,
+    ) -> Poll<Result<usize, Abort>> {
+        Poll::Ready(Ok(0))
+    }
 
     /// Ends a streamed body.
     fn send_end(&mut self, trailers: Option<HeaderMap>) -> Result<(), Abort>;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Abort, Responder};
 use crate::net::budget::Stall;
 use crate::net::deadline::{Activity, Phase};
-use crate::net::fairness::{TRANSFER_TURN_BYTES, yield_to_sockets};
+use crate::net::fairness::{TRANSFER_TURN_BYTES, ZERO_COPY_TURN_BYTES, yield_to_sockets};
 use crate::net::idle_timeouts::Patience;
 use crate::pipeline::StreamedBody;
 use crate::telemetry::access_log::End;
@@ -72,9 +72,10 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
 
 impl Transfer {
     fn poll_send<D: Responder>(&mut self, context: &mut Context<'_>, to: &mut D) -> Poll<Result<(), Abort>> {
-        let turn_end = self.sent + TRANSFER_TURN_BYTES;
+        let turn_start = self.sent;
+        let mut turn_bytes = TRANSFER_TURN_BYTES;
         while !self.has_ended {
-            if self.sent >= turn_end {
+            if self.sent - turn_start >= turn_bytes {
                 return yield_to_sockets(context);
             }
             self.is_blocked = true;
@@ -90,6 +91,15 @@ impl Transfer {
             self.piece = Bytes::new();
             self.piece_bytes = 0;
             ready!(to.poll_wants_more(context))?;
+
+            if let bytes_max @ 1.. = to.zero_copy_bytes(self.body.sendable_bytes())
+                && let sent @ 1.. = ready!(to.poll_send_with(context, |socket| self.body.send(socket, bytes_max)))?
+            {
+                self.sent += sent as u64;
+                self.activity.moved();
+                turn_bytes = ZERO_COPY_TURN_BYTES;
+                continue;
+            }
 
             self.is_blocked = false;
             match self.body.poll_next(context) {

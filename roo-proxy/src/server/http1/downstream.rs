@@ -15,6 +15,7 @@ use crate::forward::buffer::BufferedBody;
 use crate::forward::{BodyRules, Downstream, More, write_interim};
 use crate::message::failure::Failure;
 use crate::net::buffer::BUFFER_BYTES;
+use crate::net::pipe::{PIPE_BYTES, Pipe, ZERO_COPY_BYTES_MIN};
 use crate::net::stream::Wire;
 
 /// The client's side of one exchange.
@@ -194,6 +195,22 @@ where
                 },
             }
         }
+    }
+
+    fn fill_pipe(&mut self, size: usize) -> Result<Option<Pipe>, Failure> {
+        let has_earlier_bytes =
+            !self.connection.input.is_empty() || self.buffered.as_ref().is_some_and(|body| !body.is_exhausted());
+        let is_large =
+            matches!(self.request.framing, Framing::Length(_)) && self.body.expects() >= ZERO_COPY_BYTES_MIN as u64;
+        let Some(stream) = self.connection.stream.plain().filter(|_| is_large && !has_earlier_bytes) else {
+            return Ok(None);
+        };
+
+        let before_end = (self.body.expects() - BUFFER_BYTES as u64).min(PIPE_BYTES as u64) as usize;
+        // After an error, the next read finds the connection closed.
+        let Ok(Some(pipe)) = stream.fill_pipe(size.min(before_end)) else { return Ok(None) };
+        self.took(pipe.len())?;
+        Ok(Some(pipe))
     }
 
     fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {

@@ -3,6 +3,7 @@
 mod downstream;
 mod head;
 mod local;
+mod output;
 mod responder;
 
 use std::future::poll_fn;

@@ -1,6 +1,7 @@
 //! Writes the response to an HTTP/1 connection, and decides on keep-alive.
 
 use std::future::poll_fn;
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -8,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes, BytesMut};
 use http::HeaderMap;
 use roo_route::Route;
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::AfterResponse;
@@ -65,39 +67,6 @@ impl<S: Wire> Http1Downstream<'_, S> {
     fn is_last_request(&self) -> bool {
         let is_announced = self.request.framing.is_empty() && !self.asks_for_keep_alive();
         is_announced && self.connection.input.is_empty() && !self.connection.client.activity.is_draining()
-    }
-
-    /// Ready once the output has room for another piece of the body.
-    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Abort>> {
-        // A client that has half-closed and still reads counts again, or it could evade `max_in_flight_per_client`.
-        if !self.connection.client.permit.resume() {
-            return Poll::Ready(Err(Abort::ClientGone));
-        }
-
-        if self.output.len() < BUFFER_BYTES {
-            return Poll::Ready(Ok(()));
-        }
-        self.connection.poll_write_all(context, &mut self.output).map_err(|_| Abort::ClientGone)
-    }
-
-    /// Appends a piece of the body to the output.
-    fn queue_content(&mut self, content: &[u8]) {
-        if self.output.capacity() == 0 {
-            self.output = self.connection.client.worker.buffers.take();
-        }
-        Encoder::new(self.response_framing).content(&mut self.output, content);
-    }
-
-    /// How many of the next `bytes` of the body go to the socket without a copy. `rest` is the body's remaining length.
-    #[inline(always)]
-    fn direct_bytes(&self, bytes: usize, rest: u64) -> usize {
-        if Encoder::new(self.response_framing) != Encoder::Plain || !self.output.is_empty() {
-            return 0;
-        }
-
-        // The request must stop counting before its client has the last byte, so the end is queued instead.
-        let queues_end = bytes as u64 == rest && self.connection.client.permit.is_held();
-        if queues_end { bytes.saturating_sub(BUFFER_BYTES) } else { bytes }
     }
 
     /// Sends the rest of a body that the upstream has not waited for before its 101. Returns whether all was sent.
@@ -246,6 +215,10 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         bytes: usize,
     ) -> Poll<Result<More, Abort>> {
         ready!(self.poll_room(context))?;
+        if self.is_chunked() {
+            return self.poll_send_chunks(context, body, input, bytes).map_ok(|()| More::Yes);
+        }
+
         let taken = if let direct @ 1.. = self.direct_bytes(bytes, body.expects()) {
             match ready!(Pin::new(&mut self.connection.stream).poll_write(context, &input[..direct])) {
                 Ok(0) | Err(_) => return Poll::Ready(Err(Abort::ClientGone)),
@@ -259,7 +232,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         consume(input, taken);
         body.took(taken);
         if !body.is_end() && (self.output.len() >= BUFFER_BYTES || input.is_empty()) {
-            ready!(self.connection.poll_write_all(context, &mut self.output)).map_err(|_| Abort::ClientGone)?;
+            ready!(self.poll_write_output(context))?;
         }
         Poll::Ready(Ok(More::Yes))
     }
@@ -270,7 +243,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         body: &mut TransformedBody,
     ) -> Poll<Result<(), Abort>> {
         ready!(self.poll_room(context))?;
-        self.queue_content(&body.take(BUFFER_BYTES));
+        self.queue_content(&body.take(self.piece_bytes_max()));
         Poll::Ready(Ok(()))
     }
 
@@ -287,13 +260,33 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
                 Ok(taken) => piece.advance(taken),
             }
         } else {
-            let queued = piece.split_to(piece.len().min(BUFFER_BYTES));
+            let queued = piece.split_to(piece.len().min(self.piece_bytes_max()));
             self.queue_content(&queued);
             if queued.len() as u64 == rest {
                 self.connection.client.permit.release();
             }
         }
         Poll::Ready(Ok(()))
+    }
+
+    fn zero_copy_bytes(&mut self, rest: u64) -> usize {
+        if self.connection.stream.plain().is_none() || !matches!(self.response_framing, Framing::Length(_)) {
+            return 0;
+        }
+        self.without_queued_end(usize::try_from(rest).unwrap_or(usize::MAX), rest)
+    }
+
+    fn poll_send_with(
+        &mut self,
+        context: &mut Context<'_>,
+        send: impl FnMut(&TcpStream) -> io::Result<usize>,
+    ) -> Poll<Result<usize, Abort>> {
+        ready!(self.poll_room(context))?;
+        ready!(self.poll_write_output(context))?;
+        match self.connection.stream.plain() {
+            Some(stream) => stream.poll_send_with(context, send).map_err(|_| Abort::ClientGone),
+            None => Poll::Ready(Ok(0)),
+        }
     }
 
     fn send_end(&mut self, trailers: Option<HeaderMap>) -> Result<(), Abort> {

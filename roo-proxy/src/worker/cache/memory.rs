@@ -9,38 +9,66 @@ use bytes::Bytes;
 use super::Cache;
 
 /// moka frees an evicted item a few maintenance rounds later.
-const COLLECTIONS_MAX: usize = 4;
+const COLLECTIONS_MAX: usize = 8;
+
+/// If the rounds before it have not freed enough for a response, the copies of repeated bodies are dropped.
+const ROUND_WITHOUT_COPIES: usize = 3;
 
 /// A part of the cache's limit, returned when it is dropped.
 pub(crate) struct Charge {
     used: Arc<AtomicU64>,
+    /// Set for the copy of a repeated body, which counts towards a lower limit too.
+    used_by_copies: Option<Arc<AtomicU64>>,
     bytes: u64,
 }
 
 impl Charge {
     pub(super) fn new(cache: &Cache) -> Charge {
-        Charge { used: cache.used.clone(), bytes: 0 }
+        Charge { used: cache.used.clone(), used_by_copies: None, bytes: 0 }
+    }
+
+    pub(super) fn for_repeated(cache: &Cache) -> Charge {
+        Charge { used: cache.used.clone(), used_by_copies: Some(cache.copies.used.clone()), bytes: 0 }
     }
 
     /// False if the limit does not allow it.
     pub(super) fn grow(&mut self, cache: &Cache, bytes: usize) -> bool {
-        let bytes = bytes as u64;
-        let limit = cache.bytes_max;
-        for _ in 0..COLLECTIONS_MAX {
-            if self.used.fetch_add(bytes, Relaxed) + bytes <= limit {
-                self.bytes += bytes;
+        for round in 0..COLLECTIONS_MAX {
+            if self.try_grow(cache, bytes as u64) {
                 return true;
             }
-            self.used.fetch_sub(bytes, Relaxed);
+
             cache.items().run_pending_tasks();
             cache.recent().run_pending_tasks();
+            if let Some(copies) = cache.copies.items.get() {
+                if self.used_by_copies.is_none() && round == ROUND_WITHOUT_COPIES {
+                    copies.invalidate_all();
+                }
+                copies.run_pending_tasks();
+            }
         }
         false
+    }
+
+    fn try_grow(&mut self, cache: &Cache, bytes: u64) -> bool {
+        let before = self.bytes;
+        self.bytes += bytes;
+        let used = self.used.fetch_add(bytes, Relaxed) + bytes;
+        let used_by_copies = self.used_by_copies.as_ref().map_or(0, |used| used.fetch_add(bytes, Relaxed) + bytes);
+
+        let fits = used <= cache.bytes_max && used_by_copies <= cache.copies_bytes_max();
+        if !fits {
+            self.shrink_to(before);
+        }
+        fits
     }
 
     fn shrink_to(&mut self, bytes: u64) {
         let returned = self.bytes.saturating_sub(bytes);
         self.used.fetch_sub(returned, Relaxed);
+        if let Some(used) = &self.used_by_copies {
+            used.fetch_sub(returned, Relaxed);
+        }
         self.bytes -= returned;
     }
 }
@@ -61,7 +89,10 @@ pub(crate) struct Buffer {
 impl Buffer {
     /// `None` if there is no memory for `capacity` bytes.
     pub(crate) fn new(cache: &Cache, capacity: usize, bytes_max: usize) -> Option<Buffer> {
-        let mut charge = Charge::new(cache);
+        Buffer::charged_to(Charge::new(cache), cache, capacity, bytes_max)
+    }
+
+    pub(super) fn charged_to(mut charge: Charge, cache: &Cache, capacity: usize, bytes_max: usize) -> Option<Buffer> {
         charge.grow(cache, capacity).then(|| Buffer { bytes: Vec::with_capacity(capacity), bytes_max, charge })
     }
 

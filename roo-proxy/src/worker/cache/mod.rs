@@ -5,6 +5,7 @@
 //!
 //! A resource joins the stored items with its first response, so URLs that are never stored evict no response.
 
+mod copies;
 mod fetch;
 mod memory;
 mod purge;
@@ -22,6 +23,7 @@ use moka::policy::EvictionPolicy;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub(crate) use self::copies::{BodyKey, CompressedCopy, Copies, CopyKey};
 pub(crate) use self::fetch::{Fetch, Fetches, Progress, Stage};
 pub(crate) use self::memory::{Buffer, Charge};
 pub use self::purge::CachePurge;
@@ -113,8 +115,7 @@ pub(crate) struct Stored {
 enum Value {
     Resource(Arc<Resource>),
     Response(Stored),
-    /// A compressed body.
-    Coded(Bytes),
+    Copy(Arc<CompressedCopy>),
 }
 
 struct Item {
@@ -132,6 +133,7 @@ pub(crate) struct Cache {
     items: OnceLock<Items>,
     /// The resources of recent misses.
     recent: OnceLock<Items>,
+    pub(crate) copies: Copies,
     next_id: AtomicU64,
     pub(crate) purges: Purges,
     pub(crate) fetches: Arc<Fetches>,
@@ -150,7 +152,8 @@ impl Cache {
         self.used.load(Relaxed)
     }
 
-    /// The last quarter is for bodies that are arriving, and for evicted ones that clients still read.
+    /// The last quarter is for bodies that are arriving, and for evicted ones that clients still read. While those leave
+    /// room, it also has the [copies] of repeated bodies.
     fn stored_bytes_max(&self) -> u64 {
         self.bytes_max / 4 * 3
     }
@@ -220,16 +223,6 @@ impl Cache {
         self.insert(key, Value::Response(stored), bytes, body_bytes);
     }
 
-    pub(crate) fn coded(&self, body_id: u64, coding: &[u8]) -> Option<Bytes> {
-        let item = self.items().get(&coded_key(body_id, coding)[..])?;
-        if let Value::Coded(body) = &item.value { Some(body.clone()) } else { None }
-    }
-
-    pub(crate) fn store_coded(&self, body_id: u64, coding: &[u8], body: Bytes) {
-        let body_bytes = body.len();
-        self.insert(coded_key(body_id, coding).into(), Value::Coded(body), 0, body_bytes);
-    }
-
     fn insert(&self, key: Key, value: Value, bytes: usize, body_bytes: usize) {
         let Some(item) = self.item(value, key.len() + bytes, body_bytes) else { return };
         self.items().insert(key, item);
@@ -261,8 +254,4 @@ pub(crate) fn response_key(resource: &Resource) -> Vec<u8> {
 
 fn resource_key(host: &str, path: &str) -> Vec<u8> {
     [&b"u"[..], host.as_bytes(), b" ", path.as_bytes()].concat()
-}
-
-fn coded_key(body_id: u64, coding: &[u8]) -> Vec<u8> {
-    [&b"c"[..], &body_id.to_le_bytes(), coding].concat()
 }

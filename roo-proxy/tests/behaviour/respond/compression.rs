@@ -18,7 +18,7 @@ const GZIP: (&str, &str) = ("accept-encoding", "gzip");
 const HTML: (&str, &str) = ("reply-content-type", "text/html; charset=utf-8");
 
 /// What can be decoded of a body, and whether that is complete.
-fn decode(coding: &str, body: &[u8]) -> (Vec<u8>, bool) {
+pub(super) fn decode(coding: &str, body: &[u8]) -> (Vec<u8>, bool) {
     let mut decoder: Box<dyn Read> = match coding {
         "zstd" => Box::new(zstd::Decoder::new(body).unwrap()),
         "br" => Box::new(brotli::Decompressor::new(body, 4096)),

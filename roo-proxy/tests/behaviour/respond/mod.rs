@@ -2,6 +2,7 @@
 
 mod balancing;
 mod cache;
+mod compressed_copies;
 mod compression;
 mod cors;
 

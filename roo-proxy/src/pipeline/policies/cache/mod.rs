@@ -14,10 +14,10 @@
 //! | [`miss`] | what becomes of the upstream's response, by the rules in [`freshness`] |
 //! | [`body`] | reads a body into the cache at the upstream's pace, while clients read it at theirs |
 //! | [`reply`] | conditional and range requests |
-//! | [`codings`] | keeps what `compress` has computed |
+//! | [`copies`] | keeps what `compress` has computed |
 
 mod body;
-mod codings;
+pub(in crate::pipeline) mod copies;
 mod fetch;
 mod freshness;
 mod lookup;
@@ -34,7 +34,6 @@ use http::{HeaderName, HeaderValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub(in crate::pipeline) use self::codings::reuse_coding;
 pub(in crate::pipeline) use self::fetch::{Fetched, fetch};
 use self::miss::Miss;
 use self::settings::Settings;

@@ -179,23 +179,16 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
 
     let mut unknown = None;
     for field in request.fields.iter() {
-        let is_judged = match field.kind {
-            Kind::EndToEnd | Kind::Authorization | Kind::Claim(Claim::ClientCert) => true,
-            Kind::Claim(Claim::Other) => peer.trusted,
-            _ => false,
-        };
-        if !is_judged || is_harmless(field.name) || edits.removes(field.name) {
+        if !may_name_user(field, peer.trusted) || edits.removes(field.name) {
             continue;
         }
-        let ends_with =
-            |end: &&str| field.name.len().checked_sub(end.len()).is_some_and(|at| is_named(&field.name[at..], end));
-        if field.kind == Kind::Claim(Claim::ClientCert) || CREDENTIALS.iter().any(ends_with) {
+        if is_credential(field) {
             return (Audience::Credentials, field.name);
         }
         unknown = unknown.or(settings.ttl.map(|_| field.name));
     }
 
-    if settings.has_login || context.user.is_some() || peer.certificate.is_some() || peer.is_pinned.get() {
+    if settings.has_login || is_authenticated(context) {
         return (Audience::Credentials, b"");
     }
     match (needed_cookie, unknown) {
@@ -203,6 +196,35 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
         (None, Some(name)) => (Audience::UnknownHeader, name),
         (None, None) => (Audience::Anonymous, b""),
     }
+}
+
+/// Whether the request has credentials or any cookie. Unlike [`prepare`], it needs no cache on the route.
+pub(super) fn is_personal(context: &RequestContext<'_>) -> bool {
+    let is_trusted = context.client.peer.trusted;
+    let names_user =
+        |field: &Field<'_>| field.kind == Kind::Cookie || is_credential(field) && may_name_user(field, is_trusted);
+    context.entry.route.has_login() || is_authenticated(context) || context.request.fields.iter().any(names_user)
+}
+
+fn is_authenticated(context: &RequestContext<'_>) -> bool {
+    let peer = &context.client.peer;
+    context.user.is_some() || peer.certificate.is_some() || peer.is_pinned.get()
+}
+
+/// `is_trusted` says that a trusted proxy has sent the header.
+fn may_name_user(field: &Field<'_>, is_trusted: bool) -> bool {
+    let is_judged = match field.kind {
+        Kind::EndToEnd | Kind::Authorization | Kind::Claim(Claim::ClientCert) => true,
+        Kind::Claim(Claim::Other) => is_trusted,
+        _ => false,
+    };
+    is_judged && !is_harmless(field.name)
+}
+
+fn is_credential(field: &Field<'_>) -> bool {
+    let ends_with =
+        |end: &&str| field.name.len().checked_sub(end.len()).is_some_and(|at| is_named(&field.name[at..], end));
+    field.kind == Kind::Claim(Claim::ClientCert) || CREDENTIALS.iter().any(ends_with)
 }
 
 /// Replaces the headers of a trusted proxy that must not shape a stored response.

@@ -68,10 +68,6 @@ impl Encoder {
         Some(Encoder { encoding, stream: None, _memory: memory })
     }
 
-    pub(super) fn encoding(&self) -> Encoding {
-        self.encoding
-    }
-
     fn take_stream(&mut self) -> io::Result<Stream> {
         let idle = || {
             IDLE.with_borrow_mut(|idle| {
@@ -89,6 +85,10 @@ impl Encoder {
 }
 
 impl BodyTransform for Encoder {
+    fn encoding(&self) -> Option<Encoding> {
+        Some(self.encoding)
+    }
+
     fn write(&mut self, input: &[u8], output: &mut BytesMut) -> io::Result<()> {
         match self.stream()? {
             Stream::Zstd(stream) => {

@@ -3,7 +3,7 @@
 use crate::codec::items;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::pipeline::policies) enum Encoding {
+pub(in crate::pipeline) enum Encoding {
     Zstd,
     Brotli,
     Gzip,

@@ -1,6 +1,7 @@
 //! Response compression.
 //!
 //! After the first 64 KiB, a response is compressed 32 KiB at a time, and other connections are served in between.
+//! [`copies`](super::cache::copies) keeps the output for bodies that come again.
 
 mod encoder;
 pub(super) mod encoding;
@@ -76,8 +77,8 @@ impl Policy for Compress {
             return;
         }
         let quota = &context.client.worker.shared.compressor_memory;
-        let Some(encoder) = accepted(context).find_map(|encoding| Encoder::try_new(encoding, quota)) else { return };
-        let encoding = encoder.encoding();
+        let chosen = accepted(context).find_map(|encoding| Some((encoding, Encoder::try_new(encoding, quota)?)));
+        let Some((encoding, encoder)) = chosen else { return };
         match tag(response, encoding) {
             Some(tag) => response.headers.set(ETAG, tag),
             None => response.headers.remove(ETAG),

@@ -3,7 +3,7 @@
 
 pub(super) mod accel_redirect;
 mod aliases;
-mod body;
+pub(super) mod body;
 pub(super) mod conditions;
 mod disk;
 mod excepted_files;

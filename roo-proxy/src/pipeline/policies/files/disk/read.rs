@@ -1,4 +1,4 @@
-//! Reads a large file: on the worker from the page cache, and otherwise on a thread.
+//! Reads or sends a large file: on the worker from the page cache, and otherwise on a thread.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -8,9 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::io::ReadWriteFlags;
+use tokio::net::TcpStream;
 
 use crate::config::machine::WorkerLimits;
 use crate::files::directory::blocking;
+
+/// [`OpenFile::cached_bytes`] tests one byte in so many. The kernel reads and evicts a large file in longer runs.
+const PROBE_INTERVAL_BYTES: u64 = 64 * 1024;
 
 thread_local! {
     /// A new buffer would have to be zeroed for each read.
@@ -30,15 +34,37 @@ impl OpenFile {
     }
 
     /// At most `length` bytes. Empty only if the file has shrunk.
-    pub(in super::super) async fn read(self: &Arc<Self>, start: u64, length: u64) -> io::Result<Bytes> {
-        if let Some(piece) = self.read_cached(start, length as usize) {
-            return Ok(piece);
-        }
-        let own = self.clone();
-        blocking(move || read_at(own.file(), start, length)).await?
+    pub(in super::super) async fn read_on_thread(self: Arc<Self>, start: u64, length: u64) -> io::Result<Bytes> {
+        blocking(move || read_at(self.file(), start, length)).await?
     }
 
-    fn read_cached(&self, start: u64, length: usize) -> Option<Bytes> {
+    /// How many of the `length` bytes from `start` are in the page cache. `sendfile` has no flag that keeps it from waiting
+    /// for the disk, and `cachestat` and `mincore` answer only for a file that the process may write.
+    pub(in super::super) fn cached_bytes(&self, start: u64, length: u64) -> u64 {
+        if !self.is_local || length == 0 {
+            return 0;
+        }
+
+        let is_cached = |offset: &u64| {
+            let read = rustix::io::preadv2(
+                self.file(),
+                &mut [IoSliceMut::new(&mut [0])],
+                start + offset,
+                ReadWriteFlags::NOWAIT,
+            );
+            read == Ok(1)
+        };
+        let probes = (0..length - 1).step_by(PROBE_INTERVAL_BYTES as usize).chain([length - 1]);
+        probes.take_while(is_cached).last().map_or(0, |offset| offset + 1)
+    }
+
+    /// Sends at most `length` bytes by `sendfile`. It blocks unless they are [cached](Self::cached_bytes).
+    pub(in super::super) fn send(&self, socket: &TcpStream, mut start: u64, length: usize) -> io::Result<usize> {
+        Ok(rustix::fs::sendfile(socket, self.file(), Some(&mut start), length)?)
+    }
+
+    /// At least one byte and at most `length`, if the page cache has them.
+    pub(in super::super) fn read_cached(&self, start: u64, length: usize) -> Option<Bytes> {
         let mut buffer = self.is_local.then(|| Buffer::take(length))?;
         let slices = &mut [IoSliceMut::new(&mut buffer.0[..length])];
         // Linux 5.9 and 5.10 may return 0 before the end of the file.
@@ -110,4 +136,34 @@ pub(super) fn read_at(file: &File, start: u64, length: u64) -> io::Result<Bytes>
     }
     buffer.truncate(filled);
     Ok(buffer.into())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use rustix::fs::{Advice, fadvise, fstatfs};
+
+    use super::*;
+
+    #[test]
+    fn only_bytes_that_can_be_read_without_waiting_count_as_cached() {
+        const MIB: u64 = 1 << 20;
+        let file = OpenFile::new(tempfile::tempfile().unwrap(), true);
+        file.file().write_all_at(&vec![1; MIB as usize], 0).unwrap();
+        // A file system may lack `RWF_NOWAIT`.
+        let written = if file.read_cached(0, 1).is_some() { MIB } else { 0 };
+        assert_eq!(file.cached_bytes(0, MIB), written);
+        assert!(file.cached_bytes(0, 4 * MIB) <= written);
+
+        let remote = OpenFile::new(file.file().try_clone().unwrap(), false);
+        assert_eq!(remote.cached_bytes(0, MIB), 0);
+
+        file.file().sync_all().unwrap();
+        for advice in [Advice::Random, Advice::DontNeed] {
+            fadvise(file.file(), 0, None, advice).unwrap();
+        }
+        // It has no disk to evict pages to.
+        let is_tmpfs = fstatfs(file.file()).unwrap().f_type == 0x0102_1994;
+        assert!(is_tmpfs || file.cached_bytes(0, MIB) < MIB);
+    }
 }
