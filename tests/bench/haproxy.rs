@@ -60,6 +60,7 @@ pub fn start(
         "global
   maxconn 4096
   nbthread 1
+  tune.pipesize 1048576
 {settings}
   ssl-default-bind-options ssl-min-ver TLSv1.2
 {target}

@@ -275,7 +275,8 @@ impl Options {
             programs.extend(["nginx", "h2load", "taskset"]);
             programs.extend(self.peers.has(Peer::Traefik).then_some("oauth2-proxy"));
         }
-        let loaded_by_wrk = [Part::Policies, Part::Tcp, Part::Php, Part::Cache, Part::Names, Part::Domains];
+        let loaded_by_wrk =
+            [Part::Everyday, Part::Policies, Part::Tcp, Part::Php, Part::Cache, Part::Names, Part::Domains];
         if loaded_by_wrk.into_iter().any(|part| self.wants(part)) {
             programs.extend(["nginx", "wrk", "taskset"]);
         }

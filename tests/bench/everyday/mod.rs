@@ -41,9 +41,9 @@ pub async fn run(options: &Options) -> Result<String> {
     }
     let proxies: Vec<_> = fronts.iter().map(|front| format!("{} {}", front.name, front.version)).collect();
     let mut section = format!(
-        "\n### Everyday traffic\n\n{}. Each proxy has one worker on core {PROXY_CORE}; load and service are on core {LOAD_CORE}. All \
-         requests use TLS. HTTP/1.1 has 32 connections unless stated, and HTTP/2 has 8 of 8 streams. The page is 60 KB of program \
-         text. Each proxy compresses at its default level; the ratios for compression leave out HAProxy, whose output is much \
+        "\n### Everyday traffic\n\n{}. Each proxy has one worker on core {PROXY_CORE}; load and service are on core {LOAD_CORE}. Unless \
+         stated, requests use TLS, HTTP/1.1 has 32 connections, and HTTP/2 has 8 of 8 streams. The page is 60 KB of program \
+         text, and is compressed for each request. Each proxy compresses at its default level; the ratios for compression leave out HAProxy, whose output is much \
          larger. For `site:`, nginx has `open_file_cache`.\n",
         proxies.join(", ")
     );

@@ -7,10 +7,10 @@ use anyhow::{Result, ensure};
 use http::Method;
 
 use super::bursts;
-use super::servers::{PAGE_BYTES, SMALL_FILE_BYTES};
-use crate::load::{self, Answers};
+use super::servers::{PAGE_BYTES, SCRIPT_BYTES, SMALL_FILE_BYTES, VIDEO_BYTES};
+use crate::load::{self, Answers, Target};
 use crate::proxy::{BODY, Front, HOST, LARGE_BYTES};
-use crate::support::api::request;
+use crate::support::api::{request, send};
 use crate::support::https::Https;
 
 pub struct Workload {
@@ -25,6 +25,8 @@ pub struct Workload {
 enum Clients {
     /// So many connections.
     Http1(u32),
+    /// HTTP/1.1 without TLS.
+    Plain,
     Http2,
     /// HTTP/2 with [`BROWSER_HEADERS`] and a cookie.
     Browsers,
@@ -53,8 +55,24 @@ const SITE: Workload = Workload {
     clients: Clients::Http1(32),
     accept_encoding: None,
 };
+const SCRIPT: Workload = Workload {
+    name: "a repeated script of 300 KB, with a browser's codings",
+    path: "/compressed/script.html",
+    body_bytes: SCRIPT_BYTES,
+    clients: Clients::Http1(32),
+    accept_encoding: Some(BROWSER_CODINGS),
+};
+const VIDEO: Workload = Workload {
+    name: "20 MB without TLS",
+    path: "/videos/video.mp4",
+    body_bytes: VIDEO_BYTES,
+    clients: Clients::Plain,
+    accept_encoding: None,
+};
 
-pub const ALL: [Workload; 10] = [
+const BROWSER_CODINGS: &str = "gzip, deflate, br, zstd";
+
+pub const ALL: [Workload; 14] = [
     SMALL,
     Workload { name: "2,000 requests/s in bursts of 20", clients: Clients::Bursts, ..SMALL },
     Workload { name: "the same by `hey`", clients: Clients::BurstsByHey, ..SMALL },
@@ -66,7 +84,9 @@ pub const ALL: [Workload; 10] = [
         ..GZIP
     },
     GZIP,
-    Workload { name: "the page with a browser's codings", accept_encoding: Some("gzip, deflate, br, zstd"), ..GZIP },
+    Workload { name: "the page with a browser's codings", accept_encoding: Some(BROWSER_CODINGS), ..GZIP },
+    SCRIPT,
+    Workload { name: "the same script by `file:`", path: "/disk/compressed/script.html", ..SCRIPT },
     SITE,
     Workload { name: "`site:` 10 KB by HTTP/2", clients: Clients::Http2, ..SITE },
     Workload { name: "`file:` 10 KB", path: "/disk/small.jpg", ..SITE },
@@ -77,6 +97,8 @@ pub const ALL: [Workload; 10] = [
         clients: Clients::Http1(8),
         ..SITE
     },
+    VIDEO,
+    Workload { name: "`file:` 20 MB without TLS", path: "/disk/video.mp4", ..VIDEO },
 ];
 
 const BROWSER_HEADERS: [&str; 8] = [
@@ -106,7 +128,10 @@ impl Workload {
         if let Some(codings) = self.accept_encoding {
             request.headers_mut().insert("accept-encoding", codings.parse()?);
         }
-        let response = Https::trusting(&front.roots)?.send(front.https, HOST, request).await?;
+        let response = match self.clients {
+            Clients::Plain => send(front.http, request).await?,
+            _ => Https::trusting(&front.roots)?.send(front.https, HOST, request).await?,
+        };
         let (status, bytes, coding) = (response.status, response.body.len(), response.header("content-encoding"));
         let is_expected = if self.is_compressed() { !coding.is_empty() } else { bytes == self.body_bytes };
         ensure!(status == 200 && is_expected, "status {status}, {bytes} bytes, coding `{coding}`");
@@ -117,6 +142,7 @@ impl Workload {
     pub async fn run(&self, front: &Front, duration: Duration, log: &Path) -> Result<Answers> {
         let mut arguments = match self.clients {
             Clients::Http1(connections) => vec!["--h1".to_owned(), format!("-c{connections}")],
+            Clients::Plain => return load::plain(front.http, &Target::new(HOST, self.path), duration).await,
             Clients::Http2 | Clients::Browsers => vec!["-c8".to_owned(), "-m8".to_owned()],
             Clients::Bursts => {
                 let bursts = bursts::run(Https::trusting_by_x25519(&front.roots)?, front.https, duration);

@@ -66,7 +66,11 @@ async fn count_all(setup: Setup) -> Result<Vec<(Row, Cost)>> {
     let build = Build::under_test();
     let logs = if setup == Setup::AccessLog { Logs::On } else { Logs::Off };
     let start = upstreams.php.allow(build.start_logging(&context, logs)?)?.under(callgrind::command(&file));
-    let start = if setup == Setup::Store { start.slow_timers()? } else { start };
+    let start = match setup {
+        // With slow timers, jemalloc's background thread wakes too early and spins, which would count as the store's work.
+        Setup::Store => start.slow_timers()?.environment("MALLOC_CONF", "background_thread:false"),
+        Setup::Proxy | Setup::AccessLog => start,
+    };
     let node = start.spawn().await?;
     node.ready().await?;
     let rows = rows::prepare(&context, &node, &upstreams, setup).await?;
