@@ -21,7 +21,7 @@ const LAYERS_MAX: usize = 18;
 /// The files outside `features/` that may name any feature. With `features/mod.rs`, the table of store keys and the
 /// tags of the OpenAPI document, a feature has lines in five shared files.
 const WIRING: [&str; 2] = ["app/node/start.rs", "app/cli/mod.rs"];
-/// The features that the rest of `app/` is built on: the agent, `roo dev` and the proxy's events.
+/// The features that the rest of `app/` is built on: the agent, `roo dev`, the proxy's events and the handover.
 const USED_BY_APP: [&str; 5] = ["routes", "certs", "settings", "discovery", "cluster"];
 
 #[test]

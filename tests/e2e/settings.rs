@@ -4,7 +4,7 @@ mod bodies;
 mod files;
 mod rollout;
 mod secrets;
-mod stored;
+pub mod stored;
 
 /// `text` as Windows PowerShell 5 saves it.
 fn utf16(text: &str) -> Vec<u8> {

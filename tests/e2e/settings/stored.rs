@@ -40,7 +40,7 @@ async fn has_level(node: &Node) -> Result<()> {
 }
 
 /// Returns the warnings and the progress.
-pub(super) async fn set(node: &Node, settings: &[&str]) -> Result<String> {
+pub async fn set(node: &Node, settings: &[&str]) -> Result<String> {
     has_level(node).await?;
     let output = roo(Some(node), &[&["config", "set"], settings].concat()).await?;
     ensure!(output.status.success(), "{}", text(&output));

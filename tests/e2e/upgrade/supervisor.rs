@@ -10,6 +10,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::{Upgradable, with_websocket};
+use crate::settings::stored::set;
 use crate::support::cli::ok;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
@@ -43,6 +44,11 @@ async fn has_ended(process: u64) -> Result<()> {
 /// Hands over, and opens a WebSocket that will keep the new process draining.
 async fn upgrade(running: &Upgradable) -> Result<(u64, Socket)> {
     ok(&running.node, &["upgrade"]).await?;
+    keep_busy(running).await
+}
+
+/// Opens a WebSocket to the process that has just taken over.
+async fn keep_busy(running: &Upgradable) -> Result<(u64, Socket)> {
     let process = running.process().await?;
     // The former process accepts connections until it drains.
     until("the former process drains", async || {
@@ -119,6 +125,38 @@ async fn a_third_handover_stops_the_oldest_draining_process() -> Result<()> {
     upgrade(&running).await?;
     has_ended(second_process).await?;
     echoes(&mut third).await
+}
+
+#[tokio::test]
+async fn five_changes_of_settings_in_a_row_cut_no_connection() -> Result<()> {
+    let context = Context::new();
+    let service = Upstream::websocket().await?;
+    let (running, first) = with_websocket(&context, &service, "10m").await?;
+    // A change of settings must not start a binary that was installed meanwhile.
+    running.replace("exit 1")?;
+
+    let mut sockets = vec![first];
+    for minutes in 2..6 {
+        set(&running.node, &[&format!("idle-timeout={minutes}m")]).await?;
+        sockets.push(keep_busy(&running).await?.1);
+    }
+
+    let closing = async {
+        until("the node waits", async || {
+            ensure!(running.node.process.output().contains("waiting for older processes"));
+            Ok(())
+        })
+        .await?;
+        for mut socket in sockets {
+            echoes(&mut socket).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(set(&running.node, &["idle-timeout=6m"]), closing)?;
+
+    let output = running.node.process.output();
+    ensure!(!output.contains("too many processes drain"), "{output}");
+    Ok(())
 }
 
 #[tokio::test]

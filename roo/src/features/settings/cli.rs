@@ -22,7 +22,7 @@ const PATH: &str = "/roo/v1/settings";
 const STDIN_BYTES_MAX: usize = 64 << 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Longer than the cluster waits for a node that has failed during its handover.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(180);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(240);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -174,23 +174,23 @@ fn print(Settings { settings, nodes }: &Settings) {
     }
 }
 
-/// One row for each value and source.
+/// One row for each value and source. A node that is in no row has the default.
 fn rows(setting: &Setting, nodes: &[SettingsNode]) -> Vec<Vec<String>> {
     let is_default = setting.stored.is_none() && setting.own.iter().all(|own| own.value == setting.default);
     if is_default {
         return Vec::new();
     }
 
-    let default = (setting.default.as_deref().unwrap_or("none"), "default");
     let stored = setting.stored.as_deref().map(|value| (value, "cluster"));
     // The stored value has a row even if every node overrides it.
     let mut groups: Vec<((&str, &str), Vec<&str>)> = stored.iter().map(|stored| (*stored, Vec::new())).collect();
     let reachable: Vec<_> = nodes.iter().filter(|node| node.reachable).collect();
     for node in &reachable {
         let group = match setting.own.iter().find(|own| own.node == node.id) {
-            Some(own) => (own.value.as_deref().unwrap_or(default.0), own.source.as_str()),
-            None => stored.filter(|_| !node.ignored.contains_key(&setting.name)).unwrap_or(default),
+            Some(own) => Some((own.value.as_deref().unwrap_or("-"), own.source.as_str())),
+            None => stored.filter(|_| !node.ignored.contains_key(&setting.name)),
         };
+        let Some(group) = group else { continue };
         match groups.iter_mut().find(|(known, _)| *known == group) {
             Some((_, names)) => names.push(&node.name),
             None => groups.push((group, vec![&node.name])),

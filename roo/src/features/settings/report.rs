@@ -71,6 +71,7 @@ pub(super) async fn of_all_nodes(store: &Store) -> Vec<Reported> {
     for node in reported.iter_mut().filter(|node| names.iter().filter(|name| **name == node.name).count() > 1) {
         node.name = format!("{} ({})", node.name, node.id);
     }
+    reported.sort_by(|one, other| one.name.cmp(&other.name));
     reported
 }
 

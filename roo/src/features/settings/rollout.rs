@@ -24,6 +24,7 @@ use crate::context::Context;
 use crate::context::problems::{Problems, TaskProblem};
 use crate::model::Id;
 use crate::model::check::Check;
+use crate::process::supervisor;
 use crate::store::loading::Loading;
 use crate::store::lock::Locks;
 use crate::store::vault::{ReadError, Vault};
@@ -31,8 +32,11 @@ use crate::store::{as_seen, keys};
 use crate::task::spawn_blocking;
 
 const LOCK: &str = "settings";
-/// Nobody renews the lock during a handover, so this must cover one that times out, and the start of the former settings.
-const LOCK_TTL: Duration = Duration::from_secs(120);
+/// Nobody renews the lock during a handover, so this must cover [`DRAIN_WAIT`], a handover that times out, and the start of
+/// the former settings.
+const LOCK_TTL: Duration = Duration::from_secs(180);
+/// Longer than the default of `--drain-timeout`.
+const DRAIN_WAIT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -196,6 +200,7 @@ impl Rollout {
             }
         }
 
+        wait_for_older_processes().await;
         tracing::info!(change = record.last_id(), "applying the stored settings");
         let (refusal, refused) = oneshot::channel();
         // If the node stops instead, the request is dropped like an accepted one.
@@ -286,5 +291,17 @@ impl Rollout {
 
     fn txn(&self, record: &Record) -> Result<roo_kv::Txn, ReadError> {
         record.to_txn(&self.vault).map_err(|error| ReadError::unreadable(&keys::settings(), error))
+    }
+}
+
+/// A script can make five changes within seconds. The fifth would cut the requests that were open during the first.
+async fn wait_for_older_processes() {
+    if supervisor::is_crowded() {
+        tracing::info!("waiting for older processes to finish their requests");
+    }
+
+    let deadline = Instant::now() + DRAIN_WAIT;
+    while supervisor::is_crowded() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
     }
 }

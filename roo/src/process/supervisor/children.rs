@@ -10,8 +10,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-const DRAINING_MAX: usize = 2;
-const STOPPED_MAX: usize = 2;
+pub(super) const DRAINING_MAX: usize = 2;
+pub(super) const STOPPED_MAX: usize = 2;
 
 /// How a process has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
