@@ -304,6 +304,8 @@ impl Upload {
             }
             let Some(pipe) = &mut waiting.pipe else { return Poll::Ready(Ok(moved > 0)) };
 
+            // A slow upstream must not hold the empty buffer beside the pipe.
+            upload_buffer::give(std::mem::take(&mut self.out));
             self.starved = false;
             match stream.poll_send_with(context, |socket| pipe.send(socket)) {
                 Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(UploadFault::Upstream)),

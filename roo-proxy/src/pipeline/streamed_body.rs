@@ -12,6 +12,7 @@ use super::body::Transform;
 use super::policies::FileBody;
 use super::policies::cache::copies::Comparison;
 use crate::codec::Framing;
+use crate::net::budget::Memory;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::fairness::Pacer;
 
@@ -48,7 +49,10 @@ impl Source {
             Source::Pieces(pieces) => pieces.poll_next_unpin(context).map(Option::transpose),
             Source::File(file) => file.poll_piece(context),
             Source::Copy(rest) if rest.is_empty() => Poll::Ready(Ok(None)),
-            Source::Copy(rest) => Poll::Ready(Ok(Some(rest.split_to(rest.len().min(COPY_PIECE_BYTES))))),
+            Source::Copy(rest) => {
+                let bytes = rest.len().min(COPY_PIECE_BYTES).min(Memory::current().read_bytes_max());
+                Poll::Ready(Ok(Some(rest.split_to(bytes))))
+            }
         }
     }
 }

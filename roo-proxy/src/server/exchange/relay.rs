@@ -406,6 +406,8 @@ impl Relay {
                     let proven = (connection.activity.bytes().1 / 2).max(2 * BUFFER_BYTES as u64);
                     self.room = buffers.room(self.expected_bytes().min(client.read_bytes_max()).min(proven));
                     if self.room >= ZERO_COPY_BYTES_MIN && self.fill_pipe(client)? {
+                        // A slow client must not hold the empty buffer beside the pipe.
+                        buffers.give(std::mem::take(&mut self.upstream.input));
                         continue;
                     }
 
