@@ -67,8 +67,9 @@ pub use peers::{
     proxied_ipv6_ports, publication,
 };
 pub use snapshot::{
-    Exposed, LabelRoute, LocalTask, OtherProxy, Outage, OutageCause, OutageSummary, Ports, Problem, ProblemKind, Scale,
-    ScaledContainer, Secret, Service, Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
+    Exposed, LabelRoute, LocalTask, OtherProxy, Outage, OutageCause, OutageSummary, Ports, Problem, ProblemKind,
+    Release, Scale, ScaledContainer, Secret, Service, Setting, SettingValue, Severity, Snapshot, State, Target, Task,
+    TaskState,
 };
 pub use subnets::Subnets;
 pub use translate::{

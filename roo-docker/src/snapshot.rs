@@ -92,6 +92,9 @@ pub struct Service {
     /// If it is scaled, the images that a start would run: that of its spec, or those of its containers.
     #[serde(skip)]
     pub next_images: BTreeSet<String>,
+    /// What it is meant to run. `None` if Docker names no image.
+    #[serde(skip)]
+    pub release: Option<Release>,
     /// It is not there any more, though it may come back: another service may have what it had.
     #[serde(skip)]
     pub is_gone: bool,
@@ -153,6 +156,19 @@ impl Service {
             || !self.metadata.is_empty()
             || self.scale.is_some()
     }
+}
+
+/// The image and the settings in a Swarm service's spec, or those of a service's newest container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Release {
+    /// The image as the user has named it, without a digest: `shop:2`.
+    pub image: String,
+    /// The digest or the ID of the image, if Docker reports one.
+    pub image_id: Option<String>,
+    /// Changes with each setting for which Docker replaces the containers. Comparable only within one process.
+    pub settings: u64,
+    /// Whether Swarm has returned to it by a rollback.
+    pub is_rollback: bool,
 }
 
 /// The `roo.scale` labels of a service, and how it is scaled now.

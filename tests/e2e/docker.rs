@@ -13,6 +13,7 @@ mod label_sources;
 mod legacy;
 mod limits;
 mod problems;
+pub(crate) mod releases;
 mod rollout;
 mod rules;
 mod scale;

@@ -12,6 +12,14 @@ use crate::{image, origin};
 const PAGE: &str = "docs/how-to/deploy-from-ci.md";
 /// The page's YAML blocks, in order.
 const FILES: [&str; 4] = ["shop.yml", "weight.yml", "roo-networks.yml", "network.yml"];
+const HEADINGS: [&str; 6] = [
+    "Deploy and wait",
+    "A failed update",
+    "Roll back on errors",
+    "Staging behind a password",
+    "Blue-green",
+    "A network per stack",
+];
 
 pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
     let node = fleet.node(1);
@@ -29,11 +37,18 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
 
     let mut page = Page::open(PAGE, node)?;
     page.export("ROO_ACME_DIRECTORY", "internal".to_owned());
-    for heading in
-        ["Deploy and wait", "A failed update", "Staging behind a password", "Blue-green", "A network per stack"]
-    {
+    page.export("WATCH", "3s".to_owned());
+    for heading in HEADINGS {
         page.run(heading).await?;
         deploy::serve_https(&[node], "shop.example").await?;
     }
+
+    // Swarm has rolled version 2 back.
+    let history = deploy::verb(node, &["traffic", "shop.example"]).await?;
+    let changes = history.lines().filter(|line| line.contains(" shop_web  "));
+    let changes: Vec<String> = changes.map(|line| Vec::from_iter(line.split_whitespace().skip(1)).join(" ")).collect();
+    let expected = ["deployment shop_web shop:1 shop:2", "rollback shop_web shop:2 shop:1"];
+    ensure!(changes.starts_with(&expected.map(str::to_owned)), "{history}");
+    ensure!(changes.contains(&"deployment shop_web shop:1 shop:3".to_owned()), "{history}");
     page.finish()
 }

@@ -54,6 +54,7 @@ fn read(description: Description, names: &BTreeSet<String>, problems: &mut Vec<P
         closes_unnamed: read.closes_unnamed,
         metadata: read.metadata,
         scale: read.scale.map(|scale| Scale { replicas, is_updating, ..scale }),
+        release: description.release,
         template,
         is_updated,
         id,

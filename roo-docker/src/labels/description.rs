@@ -7,7 +7,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::labels::{self};
-use crate::snapshot::{Exposed, Ports};
+use crate::snapshot::{Exposed, Ports, Release};
 
 /// A service with its labels, read or not by an engine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub struct Description {
     pub labels_error: Option<String>,
     /// What the service's containers run; empty if it is not known.
     pub image: String,
+    /// What it is meant to run; `None` where there is no engine.
+    pub release: Option<Release>,
     /// Where it may listen.
     pub ports: Ports,
     /// Whether its tasks are being replaced.
@@ -71,6 +73,7 @@ impl Description {
             container_name: None,
             labels_error,
             image: text(&container["Image"]).unwrap_or_default(),
+            release: release(template, update),
             ports: Ports { published: tcp_ports(&spec["EndpointSpec"]["Ports"]), exposed: Exposed::NotAsked },
             updating: matches!(update, "updating" | "rollback_started"),
             is_updated: matches!(update, "completed" | "rollback_completed"),
@@ -94,6 +97,18 @@ impl Description {
             self.environment.contains_key("VIRTUAL_HOST") && !self.environment.contains_key("VIRTUAL_PORT");
         !self.image.is_empty() && (lacks_port || labels.any(|label| labels::is_known(label)))
     }
+}
+
+/// `update` is the state of the service's last update.
+fn release(template: &Value, update: &str) -> Option<Release> {
+    let reference = template["ContainerSpec"]["Image"].as_str()?;
+    let (image, digest) = reference.split_once('@').map_or((reference, None), |(name, digest)| (name, Some(digest)));
+    Some(Release {
+        image: image.to_owned(),
+        image_id: digest.map(str::to_owned),
+        settings: fingerprint(template),
+        is_rollback: update.starts_with("rollback_"),
+    })
 }
 
 /// The variables of nginx-proxy.

@@ -303,6 +303,7 @@ fn describe(name: &str, containers: &[Listed]) -> Option<Description> {
         container_labels: first.labels.clone().unwrap_or_default(),
         environment: first.environment.clone(),
         container_name: first.name().map(str::to_owned),
+        release: replicas::release(containers),
         ports: first.ports(),
         ..Description::default()
     })

@@ -1,11 +1,12 @@
 //! Groups containers into services. A container gets requests only under its own labels.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use crate::engine::model::ContainerEvent;
 use crate::engine::model::container::Listed;
 use crate::labels;
-use crate::snapshot::{Problem, ProblemKind, Severity};
+use crate::snapshot::{Problem, ProblemKind, Release, Severity};
 use crate::translate::LabelSources;
 use crate::watch::container_services::SWARM_TASK;
 use crate::watch::events::Stopping;
@@ -91,6 +92,18 @@ pub(super) fn retain_current(
         ),
         severity: Severity::Warning,
         kind: ProblemKind::Plain,
+    })
+}
+
+/// The release of the newest container that is not stopped, or else of the newest one.
+pub(super) fn release(containers: &[Listed]) -> Option<Release> {
+    let newest = containers.iter().max_by_key(|container| (!container.is_stopped(), container.created))?;
+    let image = newest.image.split('@').next().filter(|image| !image.is_empty())?;
+    Some(Release {
+        image: image.to_owned(),
+        image_id: Some(newest.image_id.clone()).filter(|id| !id.is_empty()),
+        settings: BuildHasherDefault::<DefaultHasher>::new().hash_one(newest.label("com.docker.compose.config-hash")),
+        is_rollback: false,
     })
 }
 

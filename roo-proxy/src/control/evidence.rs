@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use roo_route::RuleKey;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Control;
 use super::explain::renewed;
 use super::selected_rules::SelectedRules;
-use crate::router::Entry;
+use crate::router::{Entry, RouteTable};
 use crate::upstream::address::Address;
-use crate::upstream::evidence::{Millis, Report, Share, Summary};
+use crate::upstream::evidence::{Millis, Report, RequestFailure, Share, Summary};
 use crate::upstream::group::Member;
 use crate::upstream::health::Readiness;
+use crate::worker::probes::ProbeRequest;
 
 impl Control {
     /// From now on, the proxy requests `/` from the upstream of a route whose request has failed or was left by its client.
@@ -30,6 +32,32 @@ impl Control {
         if let Some(entry) = self.0.routes.load().entry(rule) {
             entry.upstreams.evidence.await_recovery(has_root_worked);
             self.0.probes.check(entry);
+        }
+    }
+
+    /// Requests `/` from an instance of a rule now. The result does not change the route's status. `None` if the rule
+    /// cannot be checked, for example because its service sleeps.
+    #[doc(hidden)]
+    pub async fn check_root(&self, rule: &RuleKey) -> Option<Result<(), RequestFailure>> {
+        let entry = self.0.routes.load().entry(rule).filter(|entry| entry.may_probe()).cloned()?;
+        let (reply, result) = oneshot::channel();
+        self.0.probes.send(ProbeRequest::CheckOnce(entry, reply));
+        result.await.ok()?
+    }
+
+    /// Whether `/` of a rule has worked on this node, also before the rule was edited.
+    #[doc(hidden)]
+    pub fn has_root_ever_worked(&self, rule: &RuleKey) -> bool {
+        self.0.routes.load().entry(rule).is_some_and(|entry| entry.upstreams.evidence.has_root_ever_worked())
+    }
+
+    /// Call it before `routes` replaces the served table.
+    pub(super) fn inherit_evidence(&self, routes: &RouteTable) {
+        let served = self.0.routes.load();
+        for entry in routes.changed_entries(served.version()) {
+            if let Some(earlier) = entry.key.as_ref().and_then(|key| served.entry(key)) {
+                entry.upstreams.evidence.inherit(&earlier.upstreams.evidence);
+            }
         }
     }
 

@@ -62,6 +62,7 @@ impl Control {
         let routes = routes.renew(&self.0.routes.load());
         let served = self.0.routes.load().version();
         routes.build_indexes(served);
+        self.inherit_evidence(&routes);
 
         self.0.wanted_ports.send_if_modified(|wanted| {
             let changed = wanted != routes.ports();

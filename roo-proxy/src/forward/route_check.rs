@@ -76,7 +76,7 @@ pub(super) async fn run(worker: Rc<Worker>, entry: Arc<Entry>, queue: Rc<StartQu
 }
 
 /// `None` if the route's service sleeps, a wildcard route has no host that has worked, or a FastCGI route has no index script.
-async fn check(worker: &Rc<Worker>, entry: &Entry) -> Option<CheckResult> {
+pub(super) async fn check(worker: &Rc<Worker>, entry: &Entry) -> Option<CheckResult> {
     if !wake::is_ready(worker, entry) {
         return None;
     }

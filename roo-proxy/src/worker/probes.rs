@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
 use crate::router::Entry;
+use crate::upstream::evidence::RequestFailure;
 
 pub(crate) enum ProbeRequest {
     /// Connect to the rule's instances until they are ready.
@@ -20,6 +21,8 @@ pub(crate) enum ProbeRequest {
     Connect(Vec<Arc<Entry>>, ProbeScope, oneshot::Sender<()>),
     /// Request `/` from the route's upstream for as long as the route needs checks.
     Check(Arc<Entry>),
+    /// Request `/` once, and reply with the result. `None` if the route cannot be checked.
+    CheckOnce(Arc<Entry>, oneshot::Sender<Option<Result<(), RequestFailure>>>),
     /// Reply whether the route has an instance that can take a request now, or why not. With `true`, the connection is
     /// confirmed as during a restart.
     Verify(Arc<Entry>, bool, oneshot::Sender<Result<Verified, String>>),

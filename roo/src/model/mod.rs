@@ -8,6 +8,7 @@
 
 pub(crate) mod access;
 pub(crate) mod check;
+pub(crate) mod deployment;
 pub(crate) mod domains;
 pub(crate) mod readiness;
 pub(crate) mod store;

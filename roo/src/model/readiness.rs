@@ -23,6 +23,9 @@ pub(crate) struct Readiness {
     /// If it is ready: the problems that its rules still have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
+    /// If it is ready: its HTTP routes that are not in maintenance. `roo route wait --watch` watches their traffic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) serving: Vec<String>,
 }
 
 /// A cause, and its fix. The fix is empty if there is nothing to do.

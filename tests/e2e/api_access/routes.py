@@ -48,6 +48,7 @@ SEGMENTS = {
     "ui": "index.html",
     **dict.fromkeys(["routes", "validate", "history", "rollback", "pauses", "traffic", "instances"], RULE),
     "readiness": RULE,
+    "deployments": RULE,
     "copy": RULE,
 }
 
@@ -106,6 +107,8 @@ TABLE = {
     "DELETE /roo/v1/sites/{name}": Row(N.WRITE),
     "GET /roo/v1/traffic": Row(N.ANY),
     "GET /roo/v1/traffic-history": Row(N.ANY),
+    "GET /roo/v1/deployments": Row(N.ANY),
+    "GET /roo/v1/deployments/{rule}": Row(N.READ),
     "GET /roo/v1/traffic/{rule}": Row(N.READ),
     "GET /roo/v1/requests": Row(N.ANY_TOKEN),
     "GET /roo/v1/top": Row(N.ANY_TOKEN),

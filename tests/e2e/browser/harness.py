@@ -63,7 +63,7 @@ def screenshot(page, name):
     for suffix, width, scheme in ("phone", 390, "dark"), ("wide", 1280, "light"):
         page.set_viewport_size({"width": width, "height": 900})
         page.emulate_media(color_scheme=scheme)
-        page.screenshot(path=Path(directory) / f"{name}-{suffix}.png")
+        page.screenshot(path=Path(directory) / f"{name}-{suffix}.png", full_page=True)
     page.set_viewport_size(size)
 
 

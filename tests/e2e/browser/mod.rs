@@ -7,7 +7,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::docker::daemon::{Daemon, State, service};
+use crate::docker::daemon::{Daemon, State, backends, isolated, service};
+use crate::docker::releases;
 use crate::pebble::LOCAL_ONLY;
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
@@ -86,6 +87,33 @@ async fn each_route_shows_its_true_status() -> Result<()> {
     let node = start.args(daemon.args()).spawn().await?;
     node.ready().await?;
     drive_with("status.py", &[node], &upstream, json!({ "data": context.path("node") })).await
+}
+
+#[tokio::test]
+async fn deployments_are_marked_listed_and_compared() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let upstream = Upstream::saying("hello").await?;
+        backends([1, 3]).await?;
+        releases::failing_backend(2, "/cart").await?;
+        let daemon = Daemon::start(&context, "manager", releases::shop())?;
+        let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+        node.ready().await?;
+        releases::is_known(&node, "shop").await?;
+
+        let image = format!("registry.test/team/shop:{HOSTILE}");
+        let changes =
+            [format!("shop:1 to {image}").replace('"', "\\"), format!("{image} back shop:1").replace('"', "\\")];
+        for (count, image, number) in [(1, image.as_str(), 2), (2, "shop:1", 3)] {
+            daemon.change(|state| releases::run(state, image, number, "completed"));
+            releases::has_deployments(&node, &Vec::from_iter(changes[..count].iter().map(String::as_str))).await?;
+            cli::ok(&node, &["route", "wait", "shop.test"]).await?;
+            releases::visit_often(&node, "/", 15).await?;
+            releases::visit_often(&node, "/cart", 5).await?;
+        }
+        drive("deployments.py", &[node], &upstream).await
+    })
+    .await
 }
 
 #[tokio::test]

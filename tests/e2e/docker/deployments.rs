@@ -22,10 +22,10 @@ use crate::support::{Result, bail, ensure};
 const CRASH: &str = "task: non-zero exit (3)";
 
 /// A running `roo route wait`.
-struct Wait(Child, Lines<BufReader<ChildStderr>>);
+pub(super) struct Wait(Child, Lines<BufReader<ChildStderr>>);
 
 impl Wait {
-    fn start(node: &Node, args: &[&str]) -> Result<Self> {
+    pub(super) fn start(node: &Node, args: &[&str]) -> Result<Self> {
         let mut command = Command::new(roo_bin());
         command.args(["route", "wait", "--addr", &node.api.address.to_string()]).args(args).env_clear();
         command.envs(node.api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
@@ -34,7 +34,7 @@ impl Wait {
         Ok(Self(child, lines))
     }
 
-    async fn prints(&mut self, text: &str) -> Result<()> {
+    pub(super) async fn prints(&mut self, text: &str) -> Result<()> {
         let mut printed = String::new();
         while let Ok(Ok(Some(line))) = tokio::time::timeout(PATIENCE, self.1.next_line()).await {
             if line.contains(text) {
@@ -45,7 +45,7 @@ impl Wait {
         bail!("`roo route wait` did not print `{text}`:\n{printed}")
     }
 
-    async fn ends(mut self, code: i32, text: &str) -> Result<()> {
+    pub(super) async fn ends(mut self, code: i32, text: &str) -> Result<()> {
         self.prints(text).await?;
         let status = self.0.wait().await?;
         ensure!(status.code() == Some(code), "{status} after `{text}`");
@@ -69,13 +69,13 @@ async fn has_one_finding(node: &Node, start: &str, part: &str) -> Result<()> {
     .await
 }
 
-fn of_image(mut task: Value, image: &str) -> Value {
+pub(super) fn of_image(mut task: Value, image: &str) -> Value {
     task["Spec"] = json!({ "ContainerSpec": { "Image": image } });
     task
 }
 
 /// As `docker service update` leaves the service, before Swarm begins the update.
-fn deploy(state: &mut State, image: &str) {
+pub(super) fn deploy(state: &mut State, image: &str) {
     state.services[0]["Spec"]["TaskTemplate"] = json!({ "ContainerSpec": { "Image": image } });
     state.services[0]["UpdateStatus"] = Value::Null;
 }

@@ -54,7 +54,7 @@ async fn route(nodes: &[Node], rule: &str, document: &str) -> Result<()> {
 }
 
 /// The status of a request through the proxy.
-async fn visit(node: &Node, host: &str, path: &str) -> Result<u16> {
+pub async fn visit(node: &Node, host: &str, path: &str) -> Result<u16> {
     Ok(send(node.http, request(Method::GET, host, path, "")).await?.status.as_u16())
 }
 

@@ -242,6 +242,8 @@ def traffic(call, proxy):
         lambda: call("listUpstreams") and call("getRouteTraffic", "down.localhost:http")["hour"]["requests"],
     )
     call("getTrafficHistory", since="7d", rule="down.localhost:http", exact="true")
+    call("listDeployments", rule="down.localhost", limit=5)
+    call("getRouteDeployments", "down.localhost:http")
     call("getRouteHealth", "down.localhost:http")
     call("getReadiness", "down.localhost")
     call("listConnections", limit=10)

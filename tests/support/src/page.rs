@@ -9,7 +9,14 @@ pub const SWARM_GUIDE: [&str; 2] = ["docs/tutorials/docker-swarm.md", "docs/how-
 pub const SWARM_SCENARIOS: [(&str, &[&str]); 6] = [
     (
         "docs/how-to/deploy-from-ci.md",
-        &["Deploy and wait", "A failed update", "Staging behind a password", "Blue-green", "A network per stack"],
+        &[
+            "Deploy and wait",
+            "A failed update",
+            "Roll back on errors",
+            "Staging behind a password",
+            "Blue-green",
+            "A network per stack",
+        ],
     ),
     ("docs/tutorials/one-machine.md", &["Start Roo", "Add a site", "Check it", "Deploy a new version", "Update Roo"]),
     ("docs/how-to/dashboard.md", &["Expose the dashboard", "Log in"]),

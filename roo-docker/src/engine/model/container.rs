@@ -12,6 +12,9 @@ pub(crate) struct Listed {
     pub(crate) id: String,
     #[serde(default)]
     pub(crate) names: Vec<String>,
+    /// The name of its image, or the image's ID once that name belongs to another image.
+    #[serde(default)]
+    pub(crate) image: String,
     #[serde(rename = "ImageID", default)]
     pub(crate) image_id: String,
     /// Unix seconds.

@@ -88,6 +88,10 @@ pub(crate) async fn run(worker: Rc<Worker>) {
                 ProbeRequest::Check(entry) => {
                     spawn_local(route_check::run(worker.clone(), entry, check_queue.clone()));
                 }
+                ProbeRequest::CheckOnce(entry, reply) => {
+                    let worker = worker.clone();
+                    spawn_local(async move { reply.send(route_check::check(&worker, &entry).await) });
+                }
                 ProbeRequest::Verify(entry, confirms, reply) => {
                     let worker = worker.clone();
                     spawn_local(async move { reply.send(on_demand::verify(&worker, &entry, confirms).await) });

@@ -63,6 +63,8 @@ pub struct Evidence {
     rejection: AtomicOutcome,
     failure: AtomicOutcome,
 
+    /// Whether `/` has worked for an earlier version of the route.
+    had_working_root: AtomicBool,
     /// Whether a check was asked for since the last one began.
     is_suspect: AtomicBool,
     /// Whether a task makes the checks.
@@ -174,6 +176,16 @@ impl Evidence {
         if !self.has_auth_failed_last() {
             history.minutes = Minutes::default();
         }
+    }
+
+    /// Whether `/` has worked on this node, for this or an earlier version of the route.
+    pub(crate) fn has_root_ever_worked(&self) -> bool {
+        self.last_root_success.load(Relaxed) != 0 || self.had_working_root.load(Relaxed)
+    }
+
+    /// Takes over the only fact that outlives an edit of the route.
+    pub(crate) fn inherit(&self, earlier: &Evidence) {
+        self.had_working_root.fetch_or(earlier.has_root_ever_worked(), Relaxed);
     }
 
     /// Other instances do not repair the auth service.

@@ -198,6 +198,20 @@ declare namespace Api {
     nodes: { id: string; name: string; state: "waiting" | "handing-over" | "done" | "away" }[];
   }
 
+  interface Deployment {
+    service: string;
+    time: number;
+    rollback: boolean;
+    from: string;
+    to: string;
+    rules: string[];
+  }
+
+  interface RouteDeployments {
+    deployments: Deployment[];
+    comparison: { before: Totals; after: Totals; seconds: number; nodes: Figures["nodes"] } | null;
+  }
+
   interface Explanation {
     outcome: string;
     status?: number | null;

@@ -31,6 +31,7 @@ assets! {
     "components/basics.js",
     "components/cache.js",
     "components/charts.js",
+    "components/deployments.js",
     "components/explanation.js",
     "components/findings.js",
     "components/flame-graph.js",

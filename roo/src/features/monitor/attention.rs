@@ -70,7 +70,7 @@ impl Monitor {
         let accepted = findings.iter().filter_map(with_name).collect();
         findings.retain(|finding| !acceptances.covers(finding));
         if *selection == Selection::All {
-            self.record_problems(&findings);
+            self.record_problems(&findings, &statuses).await;
         }
         Attention { findings, accepted, statuses }
     }

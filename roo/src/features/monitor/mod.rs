@@ -14,6 +14,7 @@ mod certificate_fix;
 pub(crate) mod cli;
 mod connections;
 mod data;
+mod deployments;
 pub(crate) mod doctor;
 mod duplicates;
 mod expiry;
@@ -26,6 +27,7 @@ mod problems;
 pub(crate) mod readiness;
 mod reporting_nodes;
 pub(crate) mod requests;
+mod root_check;
 pub(crate) mod status;
 pub(crate) mod traffic;
 pub(crate) mod volumes;
@@ -129,6 +131,8 @@ impl Monitor {
         context.spawn(crate::features::routes::accepted::end_with_routes(monitor.store.clone(), monitor.vault.clone()));
         connections::serve(&monitor);
         readiness::serve(&monitor);
+        root_check::serve(&monitor);
+        deployments::start(context, &monitor);
         identity::serve(&monitor);
         requests::serve(&monitor);
         notify::start(context, &monitor);
@@ -199,6 +203,7 @@ pub(super) const FEATURE: Feature = Feature {
             crate::model::traffic::RouteHealth, crate::model::traffic::Traffic, model::requests::LiveRequests,
             model::requests::Top, doctor::Diagnosis, finding::Findings, model::history::TrafficHistory,
             crate::model::readiness::Readiness, api::monitor::CheckList, model::accepted::AcceptanceList,
+            crate::model::deployment::Deployment, crate::model::deployment::RouteDeployments,
         ],
     },
     examples: cli::EXAMPLES,

@@ -26,6 +26,24 @@ paths:
         - {name: exact, in: query, description: Leave out the routes below `rule`., schema: {type: boolean}}
       responses: {"200": {description: The history of the routes that the caller may read., json: {$ref: TrafficHistory}}}
       x-errors: {"400": [bad-query, bad-origin], "404": [not-found]}
+  /roo/v1/deployments:
+    get:
+      operationId: listDeployments
+      summary: the deployments and rollbacks of Docker services
+      x-access: key
+      parameters:
+        - {name: rule, in: query, description: "Only the services of this host, origin, path with the routes below it, or named rule.", schema: {type: string}}
+        - {name: limit, in: query, description: The most deployments to return., schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}
+      responses: {"200": {description: Newest first., json: {type: array, items: {$ref: Deployment}}}}
+      x-errors: {"400": [bad-query, bad-origin]}
+  /roo/v1/deployments/{rule}:
+    parameters: [{$ref: Rule}]
+    get:
+      operationId: getRouteDeployments
+      summary: those of one route, and its traffic before and after the last one
+      x-access: key
+      responses: {"200": {description: The deployments and the comparison., json: {$ref: RouteDeployments}}}
+      x-errors: {"400": [bad-origin], "404": [not-found]}
   /roo/v1/instances/{rule}:
     parameters: [{$ref: Rule}]
     get:

@@ -1,7 +1,7 @@
 //! Whether all nodes serve a host's latest deployment, for `roo route wait`.
 //!
 //! It asks the router for the serving rules, and has each node read Docker, connect and run the health check. The results
-//! are further facts for `status::decide`.
+//! are further facts for `status::decide`. Rules that pass get a last check, of `/` (`root_check`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,6 +44,8 @@ pub(crate) struct Ready {
     pub(crate) verified: Option<(Verified, String)>,
     /// The problems of its rules.
     pub(crate) warnings: Vec<String>,
+    /// Its HTTP rules that are not in maintenance.
+    pub(crate) serving: Vec<RuleKey>,
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
@@ -59,7 +61,7 @@ fn decide_rules(
     statuses: &Statuses,
     certificate: Option<&Problem>,
 ) -> (Ready, Vec<Unready>) {
-    let mut ready = Ready { verified: None, warnings: Vec::new() };
+    let mut ready = Ready { verified: None, warnings: Vec::new(), serving: Vec::new() };
     let mut unready = Vec::new();
     for rule in rules {
         let deployment =
@@ -79,11 +81,18 @@ fn decide_rules(
         }
 
         let status = decide(facts);
+        ready.serving.extend(rule.parse().ok().filter(|rule| is_serving(&statuses.state, rule)));
         ready.verified = ready.verified.take().into_iter().chain(least.map(|it| (it, (*rule).clone()))).min();
         ready.warnings.extend(status.warning());
         unready.extend(status.unready());
     }
     (ready, unready)
+}
+
+/// An application is expected to fail during maintenance, and Roo's own page then has the status 503.
+fn is_serving(state: &State, rule: &RuleKey) -> bool {
+    let is_open = state.table.rule(rule).is_some_and(|route| !route.settings().maintenance.is_on());
+    rule.transport.is_none() && is_open && state.pauses.of(rule).is_none()
 }
 
 impl Monitor {
@@ -139,6 +148,7 @@ impl Monitor {
             let hint = unrouted.map(|problem| format!(", perhaps because of {problem}")).unwrap_or_default();
             Err(wait(format!("it has no route yet{hint}")))
         } else {
+            self.check_roots(&statuses.state, &ready.serving).await?;
             Ok(ready)
         }
     }

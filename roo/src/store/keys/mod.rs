@@ -95,6 +95,16 @@ pub(crate) fn unused_volume(node: roo_kv::NodeId) -> Key {
     known(format!("{UNUSED_VOLUME_PREFIX}{node}"))
 }
 
+/// The key of the deployments of a Docker service.
+pub(crate) fn deployments(service: &str) -> Result<Key, roo_kv::KeyError> {
+    Key::try_from(format!("{DEPLOYMENT_PREFIX}{}", service.to_ascii_lowercase()))
+}
+
+/// The key that says that `/` of a route has worked.
+pub(crate) fn working_root(rule: &RuleKey) -> Result<Key, roo_kv::KeyError> {
+    Key::try_from(format!("{WORKING_ROOT_PREFIX}{rule}"))
+}
+
 /// The key of the acceptance of a finding.
 pub(crate) fn accepted(id: &str) -> Result<Key, roo_kv::KeyError> {
     Key::try_from(format!("{ACCEPTED_PREFIX}{id}"))

@@ -111,6 +111,10 @@ table! {
     LABEL_SETTINGS = "com.roo.label-settings", Plain, Roo, Copied, 9;
     /// `swarm` or `<node>`: the routes of stopped services or containers, from the writer of these routes, bound to its lease.
     STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 8;
+    /// `<service>`: its current image and its latest deployments, from the node that sees the service.
+    DEPLOYMENT_PREFIX = "com.roo.deployment:", Plain, Roo, Skipped, 10;
+    /// `<rule>`: empty. `roo route wait` has seen `/` of that route work.
+    WORKING_ROOT_PREFIX = "com.roo.working-root:", Plain, Roo, Skipped, 10;
     /// Reported problems and undelivered notifications, from the holder of the lock `notify`.
     NOTIFY = "com.roo.notify", Plain, Roo, Skipped, 8;
     /// `<ID>`: an accepted finding, from `roo doctor accept`.

@@ -65,6 +65,7 @@ pub(crate) use local::Local;
 pub(crate) use origins::{Near, own_tasks};
 pub(crate) use pem::install_pem_reader;
 pub(crate) use report::{Report, outage_problem};
+pub(crate) use writer::LOCK;
 use writer::Writer;
 
 /// Begins the `source` of routes that come from labels; the service's name follows.
@@ -95,12 +96,12 @@ pub(crate) struct SwarmState {
 
 impl SwarmState {
     /// What this machine's engine tells of containers without a service, for [`Near`].
-    pub(super) fn containers(&self) -> watch::Receiver<Arc<Snapshot>> {
+    pub(crate) fn containers(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.containers.clone()
     }
 
     /// What this machine's daemon reports about the Swarm's services.
-    pub(super) fn services(&self) -> watch::Receiver<Arc<Snapshot>> {
+    pub(crate) fn services(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.snapshots.clone()
     }
 
@@ -140,7 +141,7 @@ impl SwarmState {
 
     async fn own_report(&self) -> Report {
         let snapshot = self.snapshots.borrow().clone();
-        let mut report = if snapshot.state != State::Watching && self.locks.holder(writer::LOCK).await.is_some() {
+        let mut report = if snapshot.state != State::Watching && self.locks.holder(LOCK).await.is_some() {
             Report::read(&self.store).await.unwrap_or_default()
         } else {
             Report::of(&snapshot, &self.conflicts.borrow()).with_updates(&snapshot, &self.handle)
@@ -154,7 +155,7 @@ impl SwarmState {
         let snapshot = self.snapshots.borrow().clone();
         let matters = |service: &&Service| !service.routes.is_empty() || !service.tasks.is_empty();
         let report = Self::report(Some(self), &self.store, &self.routes.state()).await;
-        let writer = self.locks.holder(writer::LOCK).await;
+        let writer = self.locks.holder(LOCK).await;
         let view = DockerView {
             synced_at: snapshot.synced_at,
             tasks_error: snapshot.tasks_error.clone(),
@@ -193,7 +194,7 @@ impl SwarmState {
     /// Whether some node follows the services, or this one may be about to. A node holds the lock only while it reads them.
     pub(crate) async fn has_reader(swarm: Option<&Self>, store: &Store) -> bool {
         swarm.is_some_and(|swarm| matches!(swarm.snapshots.borrow().state, State::Watching | State::Connecting))
-            || Locks::new(store.clone()).holder(writer::LOCK).await.is_some()
+            || Locks::new(store.clone()).holder(LOCK).await.is_some()
     }
 
     /// Why this node's Docker daemon cannot be read, if it cannot.

@@ -25,7 +25,7 @@ use crate::store::vault::Vault;
 use crate::store::{as_seen, keys, put_or_delete};
 
 /// Who holds this lock writes the routes and tasks of the Swarm.
-pub(super) const LOCK: &str = "swarm";
+pub(crate) const LOCK: &str = "swarm";
 const LOCK_TTL: Duration = Duration::from_secs(3);
 /// How often the lock is kept or asked for.
 const TICK: Duration = Duration::from_secs(1);

@@ -4,6 +4,7 @@ mod accepted;
 pub(crate) mod access_log;
 pub(crate) mod connections;
 pub(crate) mod debug;
+mod deployments;
 pub(crate) mod explain;
 pub(crate) mod explain_stream;
 mod history;
@@ -77,6 +78,8 @@ pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
         .scoped("/roo/v1/traffic", get(monitor::traffic))
         .scoped("/roo/v1/traffic/{*rule}", get(monitor::traffic_of_rule))
         .scoped("/roo/v1/traffic-history", get(history::show))
+        .scoped("/roo/v1/deployments", get(deployments::list))
+        .scoped("/roo/v1/deployments/{*rule}", get(deployments::of_rule))
         .scoped("/roo/v1/instances/{*rule}", get(monitor::instances))
         .scoped("/roo/v1/readiness/{*target}", get(readiness::show))
         .scoped("/roo/v1/requests", get(requests::tail))

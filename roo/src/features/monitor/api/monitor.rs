@@ -115,7 +115,7 @@ pub(super) fn add_missing_nodes(headers: &mut HeaderMap, missing: usize) {
     }
 }
 
-fn readable_rule(api: &MonitorApi, rights: &Rights, path: InPath) -> Result<String, ApiError> {
+pub(super) fn readable_rule(api: &MonitorApi, rights: &Rights, path: InPath) -> Result<String, ApiError> {
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
     rights.check_read(key.as_str())?;

@@ -34,9 +34,10 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
         ..Readiness::default()
     };
     Ok(Json(match api.monitor.readiness(&target, Selection::readable(&rights)).await {
-        Ok(Ready { verified, warnings }) => {
+        Ok(Ready { verified, warnings, serving }) => {
             let (checked, rule) = verified.map(|(verified, rule)| (name_of(verified), rule)).unzip();
-            Readiness { checked, rule, warnings, ..base(Readiness::READY, None) }
+            let serving = serving.iter().map(ToString::to_string).collect();
+            Readiness { checked, rule, warnings, serving, ..base(Readiness::READY, None) }
         }
         Err(Unready::Waiting(reason)) => base(Readiness::WAITING, Some(reason)),
         Err(Unready::Failed(reason)) => base(Readiness::FAILED, Some(reason)),

@@ -10,6 +10,7 @@ use crate::error::Failure;
 use crate::features::monitor::finding::Findings;
 use crate::features::monitor::model::history::{PastProblem, TrafficHistory};
 use crate::features::monitor::traffic::archive;
+use crate::model::deployment::Deployment;
 use crate::model::traffic::Totals;
 
 const COLUMNS: [&str; 7] = ["REQUESTS", "4XX", "5XX", "RECEIVED", "SENT", "P50", "P99"];
@@ -27,7 +28,8 @@ pub(crate) struct TrafficArgs {
 }
 
 pub(crate) async fn run(TrafficArgs { rule, since, client }: &TrafficArgs) -> Result<(), Failure> {
-    let path = format!("/roo/v1/traffic-history?since={since}s&rule={}", escape(rule.as_deref().unwrap_or_default()));
+    let rule = escape(rule.as_deref().unwrap_or_default());
+    let path = format!("/roo/v1/traffic-history?since={since}s&rule={rule}");
     // This comes first, because it also records the current problems in the history.
     let current = client.get::<Findings>("/roo/v1/attention").await?;
     let response = client.get::<TrafficHistory>(&path).await?;
@@ -35,7 +37,14 @@ pub(crate) async fn run(TrafficArgs { rule, since, client }: &TrafficArgs) -> Re
     if !response.complete {
         output::warn("a node kept only its busiest routes, so these figures may be too low");
     }
-    client.print(&response, |history| print(history, &current));
+
+    // A node of an earlier release does not know deployments.
+    let deployments = client.get::<Vec<Deployment>>(&format!("/roo/v1/deployments?rule={rule}")).await;
+    let deployments = deployments.map(|response| response.body).unwrap_or_default();
+    client.print(&response, |history| {
+        print(history, &current);
+        print_deployments(&deployments, history.start);
+    });
     Ok(())
 }
 
@@ -55,6 +64,18 @@ fn print(history: &TrafficHistory, current: &Findings) {
         };
         let problems = history.problems.iter().map(|it| vec![time(it.start), until(it), it.message.clone()]);
         output::table(&["FROM", "UNTIL", "PROBLEM"], &problems.collect::<Vec<_>>());
+    }
+}
+
+fn print_deployments(deployments: &[Deployment], since: u64) {
+    let row = |it: &Deployment| {
+        let kind = if it.rollback { "rollback" } else { "deployment" };
+        vec![time(it.time), kind.to_owned(), it.service.clone(), it.from.clone(), it.to.clone()]
+    };
+    let rows: Vec<_> = deployments.iter().rev().filter(|it| it.time >= since).map(row).collect();
+    if !rows.is_empty() {
+        println!();
+        output::table(&["TIME", "CHANGE", "SERVICE", "FROM", "TO"], &rows);
     }
 }
 

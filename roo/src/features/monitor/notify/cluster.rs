@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use roo_kv::{Op, ReadLevel};
 use tokio_util::sync::CancellationToken;
 
-use super::message::shortened;
+use super::message::{append, shortened};
 use super::outbox::{Outbox, Retry, topic};
 use super::reporter::{Poll, Reporter};
 use super::routes::rule_of;
@@ -109,8 +109,14 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
 /// accepted the finding of a topic.
 async fn poll(monitor: &Monitor, outbox: &Outbox) -> (Poll, HashMap<String, String>) {
     let began = now_millis();
-    let Attention { findings, accepted, statuses } = monitor.attention_with_statuses(&Selection::All).await;
+    let Attention { mut findings, accepted, statuses } = monitor.attention_with_statuses(&Selection::All).await;
     let mut ended = statuses.time;
+
+    for finding in &mut findings {
+        if let Some(deployment) = monitor.deployment_before(finding).await {
+            append(finding, &format!("; this follows {deployment}"));
+        }
+    }
 
     let open = || outbox.reported.values().filter_map(rule_of);
     let rules = findings.iter().filter_map(rule_of).chain(open()).filter(|rule| route(&statuses.state, rule).is_some());

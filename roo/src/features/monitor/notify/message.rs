@@ -83,6 +83,17 @@ impl Message {
     }
 }
 
+/// Adds `note` to the message, and shortens the message so that [`shortened`] keeps the note. Half of the space is the message's.
+pub(super) fn append(finding: &mut Finding, note: &str) {
+    let message = &mut finding.message;
+    let space = TEXT_BYTES_MAX.saturating_sub(note.len()).max(TEXT_BYTES_MAX / 2);
+    if message.len() > space {
+        message.truncate(message.floor_char_boundary(space - "…".len()));
+        message.push('…');
+    }
+    message.push_str(note);
+}
+
 /// A finding with texts of one bounded line. They may quote a CA or an upstream.
 pub(super) fn shortened(finding: &Finding) -> Finding {
     let short = |text: &str| {

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::Ranking;
@@ -18,6 +19,7 @@ pub(super) const TOTAL_STEP: u64 = 10;
 pub(super) const ROUTE_STEP: u64 = 60;
 /// The routes that are kept per minute: the busiest.
 const ROUTES_MAX: usize = 1000;
+const SPLITS_MAX: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct History {
@@ -25,6 +27,15 @@ pub(super) struct History {
     totals: VecDeque<(u64, Totals)>,
     minutes: VecDeque<(u64, Routes)>,
     coverage: VecDeque<(u64, Coverage)>,
+    /// By the start of their minute.
+    splits: VecDeque<(u64, Split)>,
+}
+
+/// The part of a minute that came before a deployment, for the routes of that service.
+struct Split {
+    /// The time of the deployment, by the clock of the node that recorded it.
+    time: u64,
+    before: Routes,
 }
 
 /// The samples of the busiest routes.
@@ -102,6 +113,7 @@ impl History {
         expire(&mut self.totals, time);
         expire(&mut self.minutes, time);
         expire(&mut self.coverage, time);
+        expire(&mut self.splits, time);
         interval(&mut self.coverage, time - time % TOTAL_STEP).add(batch.coverage);
         if batch.total != Totals::default() {
             interval(&mut self.totals, time - time % TOTAL_STEP).add(&batch.total.0);
@@ -117,6 +129,51 @@ impl History {
         let minutes = self.minutes.iter().filter(|(start, _)| *start >= since);
         let points = minutes.map(|(start, routes)| (*start, routes.sum(selection)));
         points.filter(|(_, totals)| *totals != Totals::default()).collect()
+    }
+
+    /// Keeps the counts that the affected routes have `now`, so that [`History::period`] can begin or end at `time`.
+    pub(super) fn split(&mut self, time: u64, now: u64, is_affected: impl Fn(&str) -> bool) {
+        let minute = now - now % ROUTE_STEP;
+        let current = self.minutes.back().filter(|(start, _)| *start == minute);
+        let samples = current.into_iter().flat_map(|(_, routes)| &routes.samples);
+        let samples = samples.filter(|(rule, _)| is_affected(rule)).cloned().collect();
+
+        self.splits.push_back((minute, Split { time, before: Routes { samples, is_truncated: false } }));
+        if self.splits.len() > SPLITS_MAX {
+            self.splits.pop_front();
+        }
+    }
+
+    /// The traffic of a rule in a period. A minute that is partly outside of the period is left out, unless it was split there.
+    pub(super) fn period(&self, rule: &str, period: &Range<u64>) -> Totals {
+        let rule = Selection::Rule(rule.to_owned());
+        let whole_from = (period.start.next_multiple_of(ROUTE_STEP), Totals::default());
+        let whole_until = (period.end - period.end % ROUTE_STEP, Totals::default());
+        let (first, before_start) = self.split_at(&rule, period.start).unwrap_or(whole_from);
+        let (end, before_end) = self.split_at(&rule, period.end).unwrap_or(whole_until);
+        if first > end {
+            return Totals::default();
+        }
+
+        let mut totals = before_end;
+        let minutes = self.minutes.iter().filter(|(start, _)| (first..end).contains(start));
+        minutes.for_each(|(_, routes)| totals.add(&routes.sum(&rule).0));
+        totals.subtract(&before_start.0);
+        totals
+    }
+
+    /// The minute that was split at `time`, and the traffic in its first part. Services that were deployed in the same second have a
+    /// split each.
+    fn split_at(&self, rule: &Selection, time: u64) -> Option<(u64, Totals)> {
+        let splits = self.splits.iter().rev().filter(|(_, split)| split.time == time);
+        let parts = splits.map(|(minute, split)| (*minute, split.before.sum(rule)));
+        parts.max_by_key(|(_, totals)| totals.requests() > 0)
+    }
+
+    /// The start of the first minute that has not expired. This process has recorded nothing before it.
+    pub(super) fn first_minute(&self, now: u64) -> u64 {
+        let first = self.coverage.front().map_or(now, |(start, _)| *start);
+        (first - first % ROUTE_STEP).max((now.saturating_sub(HOUR) + 1).next_multiple_of(ROUTE_STEP))
     }
 
     /// The recorded intervals that start at `since` or later.
@@ -198,6 +255,21 @@ mod tests {
         assert_eq!(requests(&history, &Selection::All, TOTAL_STEP), [(0, 3), (10, 5)]);
         record(&mut history, START + HOUR + 10, []);
         assert_eq!((history.totals.capacity(), history.minutes.capacity()), (0, 0));
+    }
+
+    #[test]
+    fn a_period_includes_a_part_of_a_minute_only_up_to_a_split() {
+        let mut history = History::default();
+        for (time, count) in [(10, 1), (70, 2), (85, 4), (100, 8), (130, 16)] {
+            record(&mut history, START + time, [("a".to_owned(), count)]);
+            if time == 70 || time == 85 {
+                history.split(START + time + 5, START + time + 5, |rule| rule == "a");
+            }
+        }
+
+        for (from, to, expected) in [(0, 75, 3), (75, 90, 4), (90, 180, 24), (0, 80, 1), (80, 180, 16), (80, 90, 0)] {
+            assert_eq!(history.period("a", &(START + from..START + to)).requests(), expected, "{from} to {to}");
+        }
     }
 
     #[test]

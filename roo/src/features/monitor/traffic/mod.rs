@@ -6,6 +6,7 @@
 pub(super) mod archive;
 mod coverage;
 mod history;
+pub(super) mod periods;
 mod totals;
 mod window;
 
@@ -99,6 +100,12 @@ impl Recorder {
         self.history.record(previous, batch);
     }
 
+    /// Notes the current minute's traffic of the rules that a deployment at `time` affects.
+    pub(super) fn split(&mut self, time: u64, is_affected: impl Fn(&str) -> bool) {
+        self.sample();
+        self.history.split(time, self.sampled.1, is_affected);
+    }
+
     fn current(&mut self) -> &History {
         if self.sampled.0.elapsed() >= MAX_AGE {
             self.sample();
@@ -117,6 +124,7 @@ impl Recorder {
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, query: TrafficQuery| async move { monitor.traffic.lock().answer(&query) });
+    periods::serve(monitor);
     calls::serve(monitor, SCORES_TOPIC, |monitor, ranking: Ranking| async move { monitor.own_scores(ranking) });
 }
 

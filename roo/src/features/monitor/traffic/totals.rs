@@ -17,6 +17,12 @@ impl Totals {
         }
     }
 
+    pub(super) fn subtract(&mut self, counts: &[u64; COLUMNS]) {
+        for (sum, count) in self.0.iter_mut().zip(counts) {
+            *sum = sum.saturating_sub(*count);
+        }
+    }
+
     pub(super) fn sum(all: &[Self]) -> Self {
         let mut sum = Self::default();
         all.iter().for_each(|totals| sum.add(&totals.0));

@@ -42,7 +42,10 @@ pub(super) const EXAMPLES: &[Examples] = &[
     ),
     ("route set", &["roo route set shop.example compress=true response_timeout=5m"]),
     ("route unset", &["roo route unset shop.example response_timeout"]),
-    ("route wait", &["roo route wait shop.example", "roo route wait shop.example api.example --timeout 10m"]),
+    (
+        "route wait",
+        &["roo route wait shop.example", "roo route wait shop.example api.example --timeout 10m --watch 2m"],
+    ),
     ("route pause", &["roo route pause shop.example", "roo route pause shop.example/api --hold 30s"]),
     ("route resume", &["roo route resume shop.example"]),
     ("route history", &["roo route history shop.example", "roo route history"]),

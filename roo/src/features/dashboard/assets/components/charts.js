@@ -1,4 +1,4 @@
-// Charts of requests, errors, latency and bytes. They share one cursor, and mark route changes, problems and gaps.
+// Charts of requests, errors, latency and bytes. They share one cursor, and mark deployments, route changes, problems and gaps.
 
 import { h } from "../lib/dom.js";
 import { bytes, clock, compact, count, counted, day, isFew, latency, NONE, percent } from "../lib/format.js";
@@ -21,7 +21,13 @@ const MARKS_SHOWN = 3;
 /** The time axis shows days from the first of these lengths in seconds, and seconds below the second. */
 const [DAYS_FROM, SECONDS_BELOW] = [3 * 86_400, 300];
 /** @type {Record<string, string>} */
-const LEGEND = { problem: "Problem", gap: "Missing figures", change: "Route change" };
+const LEGEND = {
+  deployment: "Deployment",
+  rollback: "Rollback",
+  problem: "Problem",
+  gap: "Missing figures",
+  change: "Route change",
+};
 
 const share = (/** @type {number} */ part, /** @type {number} */ total) => (total ? (100 * part) / total : null);
 
@@ -108,10 +114,11 @@ function gapsIn(points) {
 }
 
 /** The marks at the cursor, or else their legend. @param {Timeline} timeline @param {Mark[]} gaps @param {number} index */
-function caption({ points, isShortened, changes, problems }, gaps, index) {
+function caption({ points, isShortened, changes, deployments, rollbacks, problems }, gaps, index) {
   const reach = points.length / 100;
   const isNear = (/** @type {Mark} */ { from, to }) => index >= 0 && from - reach <= index && index <= to + reach;
-  const kinds = Object.entries({ problem: problems, gap: gaps, change: changes }).filter(([, marks]) => marks.length);
+  const byKind = { deployment: deployments, rollback: rollbacks, problem: problems, gap: gaps, change: changes };
+  const kinds = Object.entries(byKind).filter(([, marks]) => marks.length);
   const near = kinds.flatMap(([kind, marks]) => marks.filter(isNear).map(({ text }) => [kind, text]));
   const items = near.length ? near.slice(0, MARKS_SHOWN) : kinds.map(([kind]) => [kind, LEGEND[kind]]);
   const first = points.find((point) => point.seconds);
@@ -130,7 +137,7 @@ function moment(time) {
 
 /** @param {Chart} chart @param {Timeline} timeline @param {Mark[]} gaps @param {number} index of the cursor, or -1 */
 function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline, gaps, index) {
-  const { points, summary, period, step, changes, problems } = timeline;
+  const { points, summary, period, step, changes, deployments, rollbacks, problems } = timeline;
   const shown = points[index] ?? summary;
   const measure = (/** @type {Line} */ line, /** @type {Point} */ point) => (point.seconds ? line.value(point) : null);
   const text = (/** @type {Line} */ line) => {
@@ -141,6 +148,8 @@ function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline,
   const position = (/** @type {number} */ at) => Math.max(0, Math.min(100, (100 * at) / (points.length - 1)));
   const left = (/** @type {number} */ at) => ({ left: `${position(at)}%` });
   const band = (/** @type {Mark} */ { from, to }) => ({ ...left(from - 0.5), right: `${100 - position(to + 0.5)}%` });
+  const markers = (/** @type {Mark[]} */ marks, kind = "") =>
+    [...new Set(marks.map((mark) => mark.from))].map((at) => h("span.marker", { class: kind, style: left(at) }));
   const paths = lines.toReversed().flatMap((line) => {
     const complete = points.map((point) => (point.missing ? null : measure(line, point)));
     const partial = points.map((point) => (point.missing ? measure(line, point) : null));
@@ -169,7 +178,9 @@ function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline,
         "div",
         gaps.map((gap) => h("span.gap", { style: band(gap) })),
         problems.map((problem) => h("span.problem", { class: problem.tone, style: band(problem) })),
-        [...new Set(changes.map((change) => change.from))].map((at) => h("span.marker", { style: left(at) })),
+        markers(changes),
+        markers(deployments, "deployment"),
+        markers(rollbacks, "rollback"),
       ),
       h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, paths),
       index >= 0 && h("span.cursor", { style: left(index) }),

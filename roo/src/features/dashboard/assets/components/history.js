@@ -6,6 +6,7 @@ import { h } from "../lib/dom.js";
 import { author, capitalized, flatten, labelSource } from "../lib/format.js";
 import { mayWriteRoute } from "../lib/session.js";
 import { button, empty, ruleLink, tag, time } from "./basics.js";
+import { deploymentItem } from "./deployments.js";
 import { showToast } from "./overlays.js";
 
 /** Such as `destination, rate limit changed`. @param {string[]} fields */
@@ -53,20 +54,27 @@ function changeItem(change) {
 }
 
 /**
- * The latest changes of all routes, and of the stored settings. Both lists are newest first.
- * @param {Api.Version[]} versions @param {Api.SettingsChange[]} settings @param {number} limit
+ * The latest changes of routes and of the stored settings, and the latest deployments. Each list is newest first.
+ * @param {Api.Version[]} versions
+ * @param {Api.SettingsChange[]} settings
+ * @param {Api.Deployment[]} deployments
+ * @param {number} limit
  */
-export function changeList(versions, settings, limit) {
-  /** @type {(Api.Version | Api.SettingsChange)[]} */
-  const changes = [...versions];
+export function changeList(versions, settings, deployments, limit) {
   // A version may have no time, so the versions keep their order.
-  for (const change of settings) {
-    const older = changes.findIndex(({ time }) => !time || Date.parse(time) < Date.parse(change.time));
-    changes.splice(older < 0 ? changes.length : older, 0, change);
+  const rows = versions.map((it) => ({ time: Date.parse(it.time ?? "") || 0, item: changeItem(it) }));
+  const others = [
+    ...settings.map((it) => ({ time: Date.parse(it.time), item: changeItem(it) })),
+    ...deployments.slice(0, limit).map((it) => ({ time: it.time * 1000, item: deploymentItem(it) })),
+  ];
+  for (const row of others.toReversed()) {
+    const older = rows.findIndex(({ time }) => time <= row.time);
+    rows.splice(older < 0 ? rows.length : older, 0, row);
   }
 
-  if (!changes.length) return empty("No changes yet", "Every change of a route appears here with its author.");
-  return h("ol.timeline", changes.slice(0, limit).map(changeItem));
+  if (!rows.length) return empty("No changes yet", "Every change of a route and every deployment appears here.");
+  const items = rows.slice(0, limit).map((row) => row.item);
+  return h("ol.timeline", items);
 }
 
 /** The versions of one route, newest first. @param {Api.Version[]} versions @param {Api.RouteDetails} [current] */

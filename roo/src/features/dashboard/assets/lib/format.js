@@ -157,3 +157,9 @@ export function flatten(value, name = "") {
   if (typeof value === "number" && SIZES.includes(name)) return [[name, exactSize(value)]];
   return name ? [[name, typeof value === "string" ? value : JSON.stringify(value)]] : [];
 }
+
+/** Such as `deployed shop:2, replacing shop:1`. @param {Api.Deployment} deployment */
+export function imageChange({ rollback, from, to }) {
+  if (from === to) return rollback ? `rolled back the settings of ${to}` : `redeployed ${to}`;
+  return rollback ? `rolled back from ${from} to ${to}` : `deployed ${to}, replacing ${from}`;
+}

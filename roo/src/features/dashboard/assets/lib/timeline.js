@@ -1,6 +1,7 @@
-// The data of the charts: the points of the chosen time range, with its route changes and problems.
+// The data of the charts: the points of the chosen time range, with its deployments, route changes and problems.
 
 import { url } from "./api.js";
+import { imageChange } from "./format.js";
 import { use } from "./resources.js";
 import { param } from "./router.js";
 
@@ -15,6 +16,8 @@ import { param } from "./router.js";
  * @property {string} period what the summary covers
  * @property {number} step
  * @property {Mark[]} changes
+ * @property {Mark[]} deployments
+ * @property {Mark[]} rollbacks
  * @property {Mark[]} problems
  * @property {Api.Figures} figures
  */
@@ -46,6 +49,17 @@ export function useTrafficHistory(rule) {
   return use(url`/roo/v1/traffic-history?since=${range().seconds}s&rule=${rule}&exact=${rule ? 1 : 0}`, { every: 30 });
 }
 
+/** @param {string} rule @returns {Resource<Api.RouteDeployments>} */
+export function useRouteDeployments(rule) {
+  return use(url`/roo/v1/deployments/${rule}`, { every: 5 });
+}
+
+/** Newest first. @param {string} rule empty for all routes @returns {Api.Deployment[]} */
+export function useDeployments(rule) {
+  if (rule) return useRouteDeployments(rule).data?.deployments ?? [];
+  return use("/roo/v1/deployments?limit=1000", { stored: true, every: 5 }).data ?? [];
+}
+
 /** @param {string} rule empty for all routes @param {Api.Version[]} latest changes @returns {Resource<Timeline>} */
 export function useTimeline(rule, latest) {
   const { label, seconds, isLive } = range();
@@ -54,6 +68,7 @@ export function useTimeline(rule, latest) {
   const { data, error } = isLive ? use(rule ? url`/roo/v1/traffic/${rule}` : "/roo/v1/traffic") : history;
   /** @type {Api.Version[]} */
   const versions = (!rule && !isLive && use("/roo/v1/history?limit=1000", { stored: true, every: 60 }).data) || latest;
+  const deployed = useDeployments(rule);
   if (!data) return { error };
   // The charts begin with the first figures, so that a new node fills them.
   const span = Math.min(seconds, data.step * (data.series.seconds.length - firstRecorded(data.series.seconds)));
@@ -69,12 +84,18 @@ export function useTimeline(rule, latest) {
     const time = Date.parse(change.time ?? "") / 1000;
     return mark(time, time, `${change.rule} ${change.action}`);
   });
+  const [deployments, rollbacks] = [false, true].map((isRollback) =>
+    deployed
+      .filter((it) => it.rollback === isRollback)
+      .flatMap((it) => mark(it.time, it.time, `${it.service}: ${imageChange(it)}`)),
+  );
   // One name without a certificate says little about the traffic of all routes.
   const marked = history.data?.problems.filter(({ check }) => rule || check !== "certificate") ?? [];
   const problems = marked.flatMap((it) => mark(it.start, it.end, it.message, it.severity));
   const summary = { ...totalsOf(data, seconds), time: data.now, seconds: Math.max(1, recorded), missing: 0 };
   const isShortened = points.length < inRange.length;
-  return { data: { points, isShortened, summary, period: label, step, changes, problems, figures: data } };
+  const marks = { changes, deployments, rollbacks, problems };
+  return { data: { points, isShortened, summary, period: label, step, ...marks, figures: data } };
 }
 
 /** The totals of the chosen range. @param {Api.Traffic | Api.TrafficHistory} data @param {number} seconds */

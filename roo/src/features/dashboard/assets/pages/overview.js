@@ -12,6 +12,7 @@ import { counted } from "../lib/format.js";
 import { connection, use } from "../lib/resources.js";
 import { href, param, setParams } from "../lib/router.js";
 import { auth, isAdmin, mayReadAllRoutes } from "../lib/session.js";
+import { useDeployments } from "../lib/timeline.js";
 import { useNodes } from "./nodes.js";
 import { firstRoute, noRoutes } from "./routes.js";
 
@@ -33,7 +34,7 @@ export function overviewPage() {
     ["errors", "Errors"],
   ]);
   const topRoutes = loaded(routes, (rows) => (rows.length ? routeTable(rows, true) : noRoutes()));
-  const recentChanges = loaded(changes, (all) => changeList(all, settings, CHANGES_SHOWN));
+  const recentChanges = loaded(changes, (all) => changeList(all, settings, useDeployments(""), CHANGES_SHOWN));
   const changesCard = card("Recent changes", recentChanges);
   const topCard = card("Top routes", topRoutes, h("div.actions", h("span.hint", "last 5 min"), order));
   const isEmpty = routes.data?.length === 0 && mayReadAllRoutes();

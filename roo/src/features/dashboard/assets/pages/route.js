@@ -17,6 +17,7 @@ import {
 } from "../components/basics.js";
 import { cacheCard } from "../components/cache.js";
 import { rangePicker, trafficCharts } from "../components/charts.js";
+import { lastDeploymentCard } from "../components/deployments.js";
 import { explainer } from "../components/explanation.js";
 import { pastProblems } from "../components/findings.js";
 import { versionList } from "../components/history.js";
@@ -77,6 +78,7 @@ function details(route, changes, versions) {
       "div.columns",
       h(
         "div.stack",
+        isHttp && lastDeploymentCard(rule),
         card("Instances", instances),
         cacheCard(route),
         isHttp && pastProblems(rule),

@@ -12,6 +12,7 @@ mod query;
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ use super::window::Window;
 use crate::context::Context;
 use crate::features::monitor::finding::Finding;
 use crate::features::monitor::model::history::{RouteTotals, TrafficHistory};
+use crate::features::monitor::status::Statuses;
 use crate::features::monitor::{Monitor, Selection, calls};
 use crate::input::{duration, quote};
 use crate::store::clock::since_epoch;
@@ -38,7 +40,7 @@ use crate::task::spawn_blocking;
 
 /// The request is a [`Query`], and the response a [`QueryResult`].
 const TOPIC: &str = "traffic-history/1";
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between writes, and between checks for problems.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// The intervals that wait in memory while the disk hangs or is short of space.
@@ -56,6 +58,33 @@ impl Archive {
     pub(crate) fn new(data_dir: &Path) -> Self {
         Self(Arc::new(Mutex::new(Files(data_dir.join("traffic")))))
     }
+
+    /// The traffic of a rule in the saved intervals that lie wholly within `period`.
+    pub(super) async fn totals(&self, rule: &str, period: Range<u64>) -> Totals {
+        let resolution = Resolution::covering(since_epoch().as_secs().saturating_sub(period.start));
+        let starts = (period.start.next_multiple_of(resolution.step)..).step_by(resolution.step as usize);
+        let starts = starts.take_while(move |start| start + resolution.step <= period.end).take(resolution.files_max());
+
+        let files = self.0.clone().lock_owned().await;
+        let rule = rule.to_owned();
+        let read = move || {
+            let mut totals = Totals::default();
+            for start in starts {
+                let file = files.read(resolution, start).unwrap_or_default();
+                let rows = Interval::decode(&file).unwrap_or_default().routes;
+                rows.iter().filter(|row| row.rule == rule).for_each(|row| totals.add(&row.totals.0));
+            }
+            totals
+        };
+        spawn_blocking(read).await.unwrap_or_default()
+    }
+}
+
+/// The length of a period that ends `age` seconds ago, so that several saved intervals lie within it. At least an hour.
+pub(super) fn readable_seconds(age: u64) -> u64 {
+    let length = |resolution: &Resolution| (4 * resolution.step).max(3600);
+    let finest = RESOLUTIONS.iter().find(|resolution| age + length(resolution) < resolution.span);
+    length(finest.unwrap_or(&RESOLUTIONS[2]))
 }
 
 /// The figures since the last write, by the start of their interval in the finest resolution.
@@ -149,9 +178,16 @@ async fn save(monitor: &Arc<Monitor>) -> io::Result<()> {
 }
 
 impl Monitor {
-    pub(crate) fn record_problems(&self, findings: &[Finding]) {
+    pub(crate) async fn record_problems(&self, findings: &[Finding], statuses: &Statuses) {
         let now = since_epoch().as_secs();
-        let problems = findings.iter().filter_map(|finding| problems::seen(finding, now)).collect();
+        let mut problems = Vec::new();
+        for finding in findings {
+            if let Some(problem) = problems::seen(finding, now)
+                && !self.is_first_start(finding, statuses).await
+            {
+                problems.push(problem);
+            }
+        }
         self.traffic.lock().unsaved.add(now, Interval { problems, ..Interval::default() });
     }
 

@@ -13,6 +13,7 @@ mod pause;
 mod remove;
 mod show;
 mod wait;
+mod watch;
 
 use clap::Subcommand;
 use roo_route::{Origin, RuleKey, Scheme};

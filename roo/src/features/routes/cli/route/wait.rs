@@ -7,7 +7,7 @@ use http::Method;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::{invalid_rule, without_key_prefix};
+use super::{invalid_rule, watch, without_key_prefix};
 use crate::cli::cause;
 use crate::cli::client::{self, ClientArgs, FAILOVER_DELAY, escape};
 use crate::cli::output::{self, printable};
@@ -28,6 +28,9 @@ pub(crate) struct Args {
     // It takes the place of the connection option, so it has the same name and type.
     #[arg(long, overrides_with = "timeout", value_name = "DURATION", default_value = "5m", value_parser = client::whole_seconds)]
     timeout: u64,
+    /// Then watch the traffic for this long, and fail if the share of 5xx is clearly above the former version's
+    #[arg(long, value_name = "DURATION", value_parser = client::whole_seconds)]
+    watch: Option<u64>,
 }
 
 pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure> {
@@ -39,9 +42,17 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
 
     let mut poller = client.with_failover(FAILOVER_DELAY);
     poller.timeout = POLL_TIMEOUT_SECONDS;
-    let ended = timeout(Duration::from_secs(args.timeout), settle(&poller, &mut states)).await;
-    let is_late = ended.is_err();
-    ended.unwrap_or(Ok(()))?;
+    let mut is_late = settle_within(args.timeout, &poller, &mut states).await?;
+
+    let are_ready = |states: &[Readiness]| states.iter().all(|it| it.state == Readiness::READY);
+    if let Some(seconds) = args.watch.filter(|_| !is_late && are_ready(&states)) {
+        let notes = watch::run(&poller, &mut states, Duration::from_secs(seconds)).await?;
+        // Meanwhile Swarm may have rolled the update back, or `/` may have begun to fail.
+        if are_ready(&states) {
+            is_late = settle_within(args.timeout, &poller, &mut states).await?;
+        }
+        states.iter_mut().zip(notes).for_each(|(state, notes)| state.warnings.extend(notes));
+    }
 
     if client.json {
         output::json(&json!(states));
@@ -79,6 +90,12 @@ fn ready(Readiness { target, checked, rule, .. }: &Readiness) -> String {
         Some("no-upstream") => format!("{target} is ready: route {rule} has no upstream to check"),
         _ => format!("{target} is ready"),
     }
+}
+
+/// As [`settle`]. Returns whether the time ran out.
+async fn settle_within(seconds: u64, client: &ClientArgs, states: &mut [Readiness]) -> Result<bool, Failure> {
+    let ended = timeout(Duration::from_secs(seconds), settle(client, states)).await;
+    ended.map_or(Ok(true), |result| result.map(|()| false))
 }
 
 /// Polls until all targets are ready or one has failed, twice in a row: Docker's events reach Roo a moment after its

@@ -1,0 +1,122 @@
+//! Whether a new version's share of 5xx is clearly above the former one's. Pure.
+
+use std::fmt;
+
+/// Each version needs so many requests for a verdict.
+pub(super) const REQUESTS_MIN: u64 = 20;
+const ERRORS_MIN: u64 = 5;
+/// With many requests, even 1.1 % against 1 % is no chance. So the share must also double, and rise by a percentage point.
+const FACTOR_MIN: f64 = 2.0;
+const RISE_MIN: f64 = 0.01;
+/// Chance exceeds this in one of 6,000 comparisons. That leaves a margin for comparing again after every poll.
+const G_STATISTIC_MIN: f64 = 13.0;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct Counts {
+    pub(super) requests: u64,
+    /// Those with status 5xx.
+    pub(super) errors: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Verdict {
+    TooFew,
+    NoWorse,
+    Worse,
+}
+
+pub(super) fn judge(former: Counts, new: Counts) -> Verdict {
+    if former.requests.min(new.requests) < REQUESTS_MIN {
+        return Verdict::TooFew;
+    }
+
+    let is_higher = new.share() > (FACTOR_MIN * former.share()).max(former.share() + RISE_MIN);
+    let is_no_chance = new.errors >= ERRORS_MIN && g_statistic(former, new) > G_STATISTIC_MIN;
+    if is_higher && is_no_chance { Verdict::Worse } else { Verdict::NoWorse }
+}
+
+/// The G-test of the hypothesis that both have the same share.
+fn g_statistic(former: Counts, new: Counts) -> f64 {
+    let both: Counts = [former, new].into_iter().sum();
+    2.0 * (former.log_likelihood() + new.log_likelihood() - both.log_likelihood())
+}
+
+impl Counts {
+    fn share(self) -> f64 {
+        (self.errors as f64 / self.requests.max(1) as f64).min(1.0)
+    }
+
+    /// Of these outcomes, if each request fails with the probability of their share.
+    fn log_likelihood(self) -> f64 {
+        let shares = [self.share(), 1.0 - self.share()].into_iter().filter(|share| *share > 0.0);
+        self.requests as f64 * shares.map(|share| share * share.ln()).sum::<f64>()
+    }
+}
+
+impl std::iter::Sum for Counts {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, it| Self {
+            requests: sum.requests + it.requests,
+            errors: sum.errors + it.errors,
+        })
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} ({:.1} %)", self.errors, self.requests, 100.0 * self.share())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RUNS: usize = 2000;
+
+    /// How many watches fail if the former version had 1 % of errors. Each is judged after every error, as no real watch is.
+    fn failed_runs(former_requests: u64, share: f64, requests: u64) -> usize {
+        let seed = std::env::var("ROO_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
+        let mut random = fastrand::Rng::with_seed(seed);
+
+        let fails = |_: &usize| {
+            let errors = (0..former_requests).filter(|_| random.f64() < 0.01).count() as u64;
+            let former = Counts { requests: former_requests, errors };
+            let failing = (1..=requests).filter(|_| random.f64() < share);
+            failing.zip(1..).any(|(requests, errors)| judge(former, Counts { requests, errors }) == Verdict::Worse)
+        };
+        (0..RUNS).filter(fails).count()
+    }
+
+    #[test]
+    fn a_healthy_version_fails_in_under_1_of_100_runs() {
+        for former_requests in [30, 300, 3000] {
+            let failed = failed_runs(former_requests, 0.01, 2000);
+            assert!(failed < RUNS / 100, "{failed} runs after {former_requests} requests");
+        }
+    }
+
+    #[test]
+    fn a_version_with_20_percent_of_errors_is_caught_within_200_requests() {
+        for former_requests in [1000, 3000] {
+            assert_eq!(failed_runs(former_requests, 0.2, 200), RUNS, "after {former_requests} requests");
+        }
+        assert!(failed_runs(100, 0.2, 200) > RUNS * 95 / 100);
+    }
+
+    #[test]
+    fn few_requests_and_small_differences_pass() {
+        for (former, new, expected) in [
+            ((1000, 0), (19, 19), Verdict::TooFew),
+            ((19, 0), (1000, 1000), Verdict::TooFew),
+            ((20, 0), (20, 20), Verdict::Worse),
+            ((100_000, 0), (20, 4), Verdict::NoWorse),
+            ((1_000_000, 10_000), (1_000_000, 15_000), Verdict::NoWorse),
+            ((1_000_000, 10), (1_000_000, 1000), Verdict::NoWorse),
+            ((1000, 500), (1000, 0), Verdict::NoWorse),
+        ] {
+            let [former, new] = [former, new].map(|(requests, errors)| Counts { requests, errors });
+            assert_eq!(judge(former, new), expected, "{former} against {new}");
+        }
+    }
+}
