@@ -4,7 +4,8 @@
 #   docker node update --label-add load_balancer=true NODE    # for each node that runs Roo
 #   docker stack deploy -c roo-docker-compose.yml roo
 #
-# All ROO_* variables are optional and are taken from the deploying shell. An empty value means the default.
+# Change settings with `roo config set`: the cluster keeps them, and no task restarts. The variables below are optional,
+# come from the deploying shell, and win over those settings. An empty value counts as unset.
 version: "3.7"
 
 services:
@@ -33,7 +34,7 @@ services:
         mode: host
     volumes:
       - roo-data:/data # node identity, store and certificates
-      - roo-backups:/backups # for ROO_BACKUP_DIR=/backups
+      - roo-backups:/backups # a daily backup of the store
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read services, labels and events
     healthcheck: # liveness only: Swarm must not restart Roo during a quorum loss
       test: ["CMD", "/usr/bin/roo", "healthcheck", "--timeout", "10s"]
@@ -78,6 +79,7 @@ services:
 
       # Defaults for running in a container
       ROO_DATA_DIR: "${ROO_DATA_DIR:-/data}"
+      ROO_BACKUP_DIR: "${ROO_BACKUP_DIR:-/backups}" # off writes no backups
       ROO_HTTP: "${ROO_HTTP:-:80}"
       ROO_HTTPS: "${ROO_HTTPS:-:443}"
       ROO_PUBLISH_HTTPS: "${ROO_PUBLISH_HTTPS:-443}"
@@ -146,7 +148,6 @@ services:
       ROO_APPLY:
       ROO_AUDIT:
       ROO_AWAIT_RESTORE:
-      ROO_BACKUP_DIR:
       ROO_BACKUP_EVERY:
       ROO_BACKUP_KEEP:
       ROO_BODY_TIMEOUT:

@@ -1,5 +1,6 @@
 # Runs Roo on one machine: `docker compose up -d`. See docs/tutorials/one-machine.md.
-# Put settings into a .env file beside this one. Those that are named below may also come from the shell.
+# Change settings with `docker exec roo roo config set`. Variables in a .env file beside this one win over those settings.
+# Those that are named below may also come from the shell.
 services:
   roo:
     image: "${ROO_IMAGE:-roo:latest}"
@@ -28,7 +29,7 @@ services:
       - "127.0.0.1:6299:6299" # the dashboard and the API
     volumes:
       - roo-data:/data # store, secret and certificates
-      - roo-backups:/backups # for ROO_BACKUP_DIR=/backups
+      - roo-backups:/backups # a daily backup of the store
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read labels and events
       # - ./sites:/sites:ro # for ROO_APPLY=/sites
     env_file: # docs/reference/configuration.md has all settings
@@ -46,7 +47,7 @@ services:
       CF_DNS_API_TOKEN: "${CF_DNS_API_TOKEN:-}" # for cloudflare
       ROO_TRUSTED_PROXIES: "${ROO_TRUSTED_PROXIES:-}" # networks of a CDN or load balancer, or URLs that list them
       ROO_HTTP3: "${ROO_HTTP3:-}" # true also serves HTTP/3
-      ROO_BACKUP_DIR: "${ROO_BACKUP_DIR:-}" # /backups writes a daily backup; default off
+      ROO_BACKUP_DIR: "${ROO_BACKUP_DIR:-/backups}" # off writes no backups
       ROO_ACCESS_LOG: "${ROO_ACCESS_LOG:-}" # stdout or a file; default off
 
 networks:

@@ -2,6 +2,7 @@
 
 mod bodies;
 mod files;
+mod forgotten;
 mod rollout;
 mod secrets;
 pub mod stored;

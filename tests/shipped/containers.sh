@@ -45,7 +45,7 @@ backs_up() {
   ROO_BACKUP_DIR=/forgotten "$@"
   eventually prints '/forgotten, which is deleted with its container' in_container doctor --skip dns
   echo "a backup and its restore"
-  ROO_BACKUP_DIR=/backups "$@"
+  "$@"
   eventually prints '^backup.* ago' in_container status
   eventually prints '^ok +backup' in_container doctor --skip dns
   in_container secret show >roo.secret

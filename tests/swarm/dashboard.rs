@@ -25,8 +25,7 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
     let ca = until("the internal CA exists", async || deploy::verb(manager, &["ca", "root"]).await).await?;
     let mut browser = Browser { https: Https::trusting(&ca)?, cookie: String::new() };
 
-    let mut page = Page::open(PAGE, manager)?;
-    page.export("ROO_ACME_DIRECTORY", "internal".to_owned());
+    let page = Page::open(PAGE, manager)?;
     page.run("Expose the dashboard").await?;
     for node in fleet.nodes() {
         until("the node serves the dashboard", async || browser.gets_the_dashboard(node).await).await?;

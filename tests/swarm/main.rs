@@ -45,6 +45,7 @@ mod recovery;
 mod rolling;
 mod rounds;
 mod scaling;
+mod settings;
 mod shell;
 mod split;
 mod stage;
@@ -99,6 +100,7 @@ fn main() -> ExitCode {
         trial("no_second_cluster_with_a_retired_secret", 2, split::a_retired_secret),
         trial("no_second_cluster_on_a_worker", 2, split::a_move_to_a_worker),
         trial("an_update_of_roo_loses_no_request", 3, failover::an_update_of_roo_loses_no_request),
+        trial("stored_settings_cost_no_request", 3, settings::changes_cost_no_request),
         trial("forgotten_data_is_reported", 1, volumes::forgotten_data_is_reported),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),

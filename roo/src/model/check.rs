@@ -127,6 +127,8 @@ checks! {
         "no transfer was refused or closed for lack of memory in the last 10 minutes";
     Store = "store", Node, Errors, None, Errors, "the store is below its quota";
     Backup = "backup", Node, All, None, Errors, "no node with --backup-dir is late or writes into its container";
+    Setting = "setting", Node, All, Warnings, Errors,
+        "no node has lost its notifications, backups or dashboard host at a start";
     Descriptors = "descriptors", Node, None, Warnings, Errors, "the open file limits allow --connections";
     Ingress = "ingress", Other, None, All, Errors, "Docker is not known to hide client addresses";
     Api = "api", Other, None, Warnings, Errors,

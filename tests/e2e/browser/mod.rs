@@ -117,6 +117,15 @@ async fn deployments_are_marked_listed_and_compared() -> Result<()> {
 }
 
 #[tokio::test]
+async fn settings_are_changed_on_their_page() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::saying("hello").await?;
+    let node = Start::new(&context, "node").environment("ROO_RESPONSE_TIMEOUT", "45s").spawn().await?;
+    node.ready().await?;
+    drive("settings.py", &[node], &upstream).await
+}
+
+#[tokio::test]
 async fn one_node_shows_labels_failures_profiles_and_many_routes() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let mut typo = service(HOSTILE, "typo.test", 1);

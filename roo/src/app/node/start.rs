@@ -221,6 +221,7 @@ impl Subsystems {
         let Self { certs, routes, domains, sites, discovery, rotation, bans } = self;
         let api = &Api::start(context, crate::features::ALL.iter().map(|feature| feature.exemptions).collect());
         let monitor = Monitor::start(context, api, routes, certs, discovery, metrics, listeners);
+        monitor::forgotten_settings::start(context, &monitor, &stored.running);
 
         let routes_api = routes::api::state(api, context, routes);
         let domains_api = domains::api::state(api, domains, routes, certs);

@@ -187,6 +187,24 @@ declare namespace Api {
     route: RouteDocument | null;
   }
 
+  interface Setting {
+    name: string;
+    heading: string;
+    help: string;
+    kind: "text" | "switch" | "list";
+    default: string | null;
+    secret: boolean;
+    storable: boolean;
+    providers: string[];
+    stored: string | null;
+    own: { node: string; value: string | null; source: string }[];
+  }
+
+  interface Settings {
+    settings: Setting[];
+    nodes: { id: string; name: string; ignored: Record<string, string> }[];
+  }
+
   interface SettingsChange {
     id: number;
     time: string;

@@ -126,6 +126,9 @@ impl Monitor {
             ));
         }
         findings.extend(self.duplicate_findings(&status));
+        if *selection == Selection::All {
+            findings.extend(self.forgotten_setting_findings(&status));
+        }
         findings.extend(self.problems_of(&node.to_string(), selection));
         findings.extend(self.failed_ports().into_iter().map(|(_, address, error)| {
             let message = format!("{node} cannot listen on {address}, which a route needs: {error}");
@@ -158,6 +161,7 @@ fn with_restored_id(finding: Finding) -> Finding {
     match finding.check.parse() {
         // Only nodes of 0.11.0 report this check here.
         Ok(Check::Ingress) => super::doctor::with_relay_id(finding),
+        Ok(Check::Setting) => finding.acceptable(None),
         // The other finding of this check, about a daemon that cannot be read, has no subject.
         Ok(Check::Docker) if finding.subject.is_some() => super::volumes::with_id(finding),
         _ => finding,

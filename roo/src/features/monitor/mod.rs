@@ -19,6 +19,7 @@ pub(crate) mod doctor;
 mod duplicates;
 mod expiry;
 pub(crate) mod finding;
+pub(crate) mod forgotten_settings;
 pub(crate) mod health;
 mod identity;
 pub(crate) mod model;
@@ -35,8 +36,8 @@ mod waits;
 mod warnings;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use roo_kv::Store;
@@ -82,6 +83,7 @@ pub(crate) struct Monitor {
     webhook: Option<Arc<notify::Webhook>>,
     has_reported_quorum_loss: AtomicBool,
     unused_volumes: Mutex<Vec<roo_docker::UnusedVolume>>,
+    former_settings: OnceLock<forgotten_settings::FormerSettings>,
 }
 
 impl Monitor {
@@ -100,6 +102,7 @@ impl Monitor {
             webhook: context.config.notify.as_ref().map(|config| Arc::new(notify::Webhook::new(config))),
             has_reported_quorum_loss: AtomicBool::new(false),
             unused_volumes: Mutex::default(),
+            former_settings: OnceLock::new(),
             store: context.store.clone(),
             vault: context.vault.clone(),
             api_lock: api.lock.clone(),

@@ -42,7 +42,7 @@ pub(crate) struct Handover {
 
 /// The stored settings in a starting node.
 pub(crate) struct StoredSettings {
-    running: Arc<Running>,
+    pub(crate) running: Arc<Running>,
     requests: mpsc::Sender<Request>,
     /// To be cancelled when the proxy opens.
     pub(crate) is_open: CancellationToken,

@@ -10,7 +10,7 @@ use crate::config::{Config, machine};
 use crate::otlp;
 
 pub(crate) struct Running {
-    pub(super) own: OwnSettings,
+    pub(crate) own: OwnSettings,
     /// All of them, also those that the node's own settings override.
     pub(crate) values: Values,
     pub(super) ignored: Option<Ignored>,

@@ -147,6 +147,9 @@ fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, attention
     }
     lines.extend(remote_labels(status, attention).into_iter().map(|it| ("label", it.message.clone())));
 
+    let settings = attention.findings.iter().filter(|it| it.check == Check::Setting);
+    lines.extend(settings.map(|it| ("setting", format!("{}; {}", it.message, it.fix))));
+
     for (rule, RouteStatus { state, cause, fix, .. }) in routes {
         let problem: Vec<&str> = [cause, fix].into_iter().flatten().map(String::as_str).collect();
         lines.push((state.as_str(), format!("route {rule}: {}", problem.join("; "))));

@@ -25,6 +25,7 @@ import { profilePage } from "./pages/profile.js";
 import { routePage } from "./pages/route.js";
 import { routesPage } from "./pages/routes.js";
 import { servicePage, servicesPage } from "./pages/services.js";
+import { settingsPage } from "./pages/settings.js";
 import { sitesPage } from "./pages/sites.js";
 import { tokensPage } from "./pages/tokens.js";
 import { trafficPage } from "./pages/traffic.js";
@@ -57,6 +58,7 @@ const SECTIONS = [
   { path: "tokens", title: "Tokens", key: "a", page: tokensPage, isForAdmins: true },
   { path: "services", title: "Services", key: "s", page: servicesPage, item: servicePage, style: "starts-group" },
   { path: "nodes", title: "Nodes", key: "n", page: nodesPage },
+  { path: "settings", title: "Settings", key: "m", page: settingsPage, isForAdmins: true },
   { path: "hosts", title: "Hosts", key: "h", page: hostsPage, style: "nested" },
   { path: "keys", title: "Keys", key: "k", page: keysPage, style: "nested" },
   { path: "profile", title: "Profile", key: "p", page: profilePage, style: "nested" },

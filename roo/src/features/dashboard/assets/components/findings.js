@@ -40,6 +40,7 @@ export function aboutOf(name) {
 /** The page that shows a finding's subject. @param {Api.Finding} finding */
 export function pageOf({ check, subject }) {
   const about = aboutOf(check);
+  if (check === "setting") return { section: "settings", link: href("settings") };
   if (about === "cluster" || about === "node" || about === "port") return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
   // The name of a route always has a colon, as in `shop.example:https`, and that of a policy never has one.

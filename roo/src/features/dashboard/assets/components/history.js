@@ -4,6 +4,7 @@ import { dryRun, needsConsent, openReviewedForm } from "../forms/review.js";
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { author, capitalized, flatten, labelSource } from "../lib/format.js";
+import { href } from "../lib/router.js";
 import { mayWriteRoute } from "../lib/session.js";
 import { button, empty, ruleLink, tag, time } from "./basics.js";
 import { deploymentItem } from "./deployments.js";
@@ -48,7 +49,7 @@ function changeItem(change) {
   return h(
     "li",
     { key: `settings ${change.id}`, class: "changed" },
-    h("div.line", h("span", "Settings"), time(change.time)),
+    h("div.line", h("a", { href: href("settings") }, "Settings"), time(change.time)),
     h("p.hint", settingsSummary(change)),
   );
 }

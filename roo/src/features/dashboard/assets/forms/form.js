@@ -1,12 +1,11 @@
 // The form for a route or a policy: the usual protections first, then every other row of the field table by group.
 
 import { tag } from "../components/basics.js";
-import { icon } from "../components/icons.js";
 import { h } from "../lib/dom.js";
 import { use } from "../lib/resources.js";
 import { children, control, nameOf } from "./controls.js";
 import { Draft, fieldError, pathText, User } from "./draft.js";
-import { checkbox, helpText, textInput } from "./inputs.js";
+import { checkbox, group, helpText, searchable, settingFinder } from "./inputs.js";
 
 /** @import { Child } from "../lib/dom.js" */
 /** @import { ApiError } from "../lib/api.js" */
@@ -19,12 +18,6 @@ const PROTECTIONS = [
   ["allow_clients", "Allow list", "Only these addresses and networks are admitted."],
   ["policies", "Named policy", "Settings that several routes share."],
 ];
-
-/** Text in lower case, with a space for each separator. @param {string} text */
-function searchable(text) {
-  const words = text.toLowerCase().split(/[\s._-]+/);
-  return words.join(" ").trim();
-}
 
 export class Form {
   /** The rows that this route or policy can have. @type {Api.Field[]} */
@@ -158,10 +151,8 @@ export class Form {
 
   /** @param {string} key @param {string} title @param {Child} summary @param {() => Child} body */
   group(key, title, summary, body, isOpen = this.open.has(key)) {
-    const onclick = () => this.open.delete(key) || this.open.add(key);
-    const props = { type: "button", "aria-expanded": String(isOpen), "aria-label": title, onclick };
-    const header = h("button", props, icon("chevron"), h("span", title), h("span.tags", summary));
-    return h("div.group", { key }, header, isOpen && h("div.settings", body()));
+    const toggle = () => this.open.delete(key) || this.open.add(key);
+    return group({ key, title, summary, isOpen, toggle }, body);
   }
 
   settings() {
@@ -180,14 +171,9 @@ export class Form {
       return this.group(title, title, summary, body, Boolean(search) || this.open.has(title));
     });
     const results = [...pointers, ...groups];
-    const finder = textInput(this.search, (text) => Object.assign(this, { search: text }), {
-      placeholder: "Find a setting",
-      "aria-label": "Find a setting",
-      onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && event.preventDefault(),
-    });
     return h(
       "section.more",
-      h("header", h("h3", "More settings"), h("div.search", icon("search"), finder)),
+      h("header", h("h3", "More settings"), settingFinder(this)),
       h("div.groups", results.length ? results : h("p.padded.muted", "No setting matches.")),
     );
   }

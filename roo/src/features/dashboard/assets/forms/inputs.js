@@ -1,6 +1,7 @@
 // Labelled inputs, for all forms.
 
 import { errorText, prose, VERBATIM } from "../components/basics.js";
+import { icon } from "../components/icons.js";
 import { h, withValue } from "../lib/dom.js";
 
 /** @import { Child, Props } from "../lib/dom.js" */
@@ -46,6 +47,33 @@ export function suggestions(values, choose) {
   const tag = (/** @type {string} */ value) =>
     h("button.tag", { type: "button", onclick: () => choose(value) }, `+ ${value}`);
   return values.length > 0 && h("div.tags", values.slice(0, 12).map(tag));
+}
+
+/**
+ * Settings that are shown only while their group is expanded.
+ * @param {{key: string, title: string, summary: Child, isOpen: boolean, toggle: () => unknown}} header
+ * @param {() => Child} body
+ */
+export function group({ key, title, summary, isOpen, toggle }, body) {
+  const props = { type: "button", "aria-expanded": String(isOpen), "aria-label": title, onclick: toggle };
+  const header = h("button", props, icon("chevron"), h("span", title), h("span.tags", summary));
+  return h("div.group", { key }, header, isOpen && h("div.settings", body()));
+}
+
+/** A field that edits `form.search`. @param {{search: string}} form */
+export function settingFinder(form) {
+  const input = textInput(form.search, (search) => Object.assign(form, { search }), {
+    placeholder: "Find a setting",
+    "aria-label": "Find a setting",
+    onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && event.preventDefault(),
+  });
+  return h("div.search", icon("search"), input);
+}
+
+/** Text in lower case, with a space for each separator. @param {string} text */
+export function searchable(text) {
+  const words = text.toLowerCase().split(/[\s._-]+/);
+  return words.join(" ").trim();
 }
 
 /** The items of a list, one per line or separated by commas. @param {string} text */
