@@ -90,7 +90,7 @@ pub use router::{CATCH_ALL_CERTIFICATE, ChangeLog, PolicyFinding, RouteTable, Ru
 pub use server::thread::StartError;
 pub use services::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
 pub use telemetry::event::{Event, Events};
-pub use telemetry::live::{RequestFilter, RequestSample, RequestView, SampledRequest, TailBatch};
+pub use telemetry::live::{LeftOut, Recorded, RequestFilter, RequestSample, RequestView, SampledRequest, TailBatch};
 pub use telemetry::spans::{Sampler, Span, Spans};
 pub use tls::certificate::{CertificateChoice, CertificateError, Certificates, Validity, certified_key};
 pub use tls::{TICKET_LIFE_SECONDS, TemporaryCertificate, TicketKeys, TlsAnswer, TlsAnswers};

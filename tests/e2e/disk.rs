@@ -268,3 +268,29 @@ async fn a_member_whose_disk_is_full_serves_its_last_state_after_a_restart() -> 
     })
     .await
 }
+
+#[tokio::test]
+async fn the_request_record_waits_in_memory_while_the_store_needs_the_space() -> Result<()> {
+    let context = Context::new();
+    let disk = Small::mount(&context.dir().join("node"))?;
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    node.route("shop.test:http", "http://127.0.0.1:9").await?;
+
+    let record = disk.dir.join("requests");
+    until("the failure is only in memory", async || {
+        send(node.http, request(Method::GET, "shop.test", "/cart", "")).await?;
+        let found = node.api.get("/roo/v1/requests?since=1h").await?.text().to_string();
+        ensure!(found.contains("/cart") && found.contains("the store needs the remaining disk space"), "{found}");
+        Ok(())
+    })
+    .await?;
+    assert!(!record.exists());
+
+    disk.resize("1g")?;
+    until("the failure is saved", async || {
+        ensure!(std::fs::read_dir(&record)?.flatten().any(|file| file.metadata().is_ok_and(|it| it.len() > 0)));
+        Ok(())
+    })
+    .await
+}

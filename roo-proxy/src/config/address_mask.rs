@@ -1,4 +1,4 @@
-//! Shortens the addresses of clients in the access log and in spans.
+//! Shortens the addresses of clients in the access log, in spans and in the record of requests.
 
 use std::net::IpAddr;
 
@@ -12,16 +12,29 @@ pub struct AddressMask {
 }
 
 impl AddressMask {
+    /// Keeps the network of a provider's customers, or of one site.
+    pub const NETWORKS: AddressMask = AddressMask { ipv4_bits: 24, ipv6_bits: 48 };
+
     /// `None` unless the prefix lengths are at most 32 and 128.
     pub fn new(ipv4_bits: u8, ipv6_bits: u8) -> Option<AddressMask> {
         (ipv4_bits <= 32 && ipv6_bits <= 128).then_some(AddressMask { ipv4_bits, ipv6_bits })
     }
 
-    /// The address with all other bits set to zero.
-    pub(crate) fn apply(self, address: IpAddr) -> IpAddr {
+    /// The mask that keeps only the bits that both masks keep.
+    pub fn and(self, other: AddressMask) -> AddressMask {
+        AddressMask { ipv4_bits: self.ipv4_bits.min(other.ipv4_bits), ipv6_bits: self.ipv6_bits.min(other.ipv6_bits) }
+    }
+
+    /// The network of `address` that the mask keeps.
+    pub fn network(self, address: IpAddr) -> IpNet {
         let address = address.to_canonical();
         let bits = if address.is_ipv4() { self.ipv4_bits } else { self.ipv6_bits };
-        IpNet::new_assert(address, bits).network()
+        IpNet::new_assert(address, bits).trunc()
+    }
+
+    /// The address with all other bits set to zero.
+    pub(crate) fn apply(self, address: IpAddr) -> IpAddr {
+        self.network(address).addr()
     }
 }
 

@@ -74,6 +74,9 @@ pub struct Config {
     /// Shortens the addresses of clients, and of the proxies that they come through, in spans and in the access log.
     /// Default none.
     pub address_mask: Option<AddressMask>,
+    /// Queues failed and slow requests for [`Control::take_recorded`](crate::Control::take_recorded), with their clients'
+    /// addresses shortened by this mask. Default none.
+    pub request_record: Option<AddressMask>,
 }
 
 impl Default for Config {
@@ -100,6 +103,7 @@ impl Default for Config {
             cache_bytes: 256 << 20,
             file_roots: Arc::default(),
             address_mask: None,
+            request_record: None,
         }
     }
 }

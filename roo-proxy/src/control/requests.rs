@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use super::Control;
 use super::inspect::ask;
-use crate::telemetry::live::{RequestFilter, RequestSample, TailBatch};
+use crate::telemetry::live::{Recorded, RequestFilter, RequestSample, TailBatch};
 use crate::worker::inspect::WorkerQuery;
 
 impl Control {
     /// Polls the tail with the ID `tail`: returns the HTTP requests that ended since its last poll.
     ///
-    /// The first poll starts the tail with `filter`, and returns the recent failures; so does a call without an ID. A tail
-    /// ends a minute after its last poll. Dropping the future may lose requests.
-    pub async fn tail(&self, tail: Option<u64>, filter: &RequestFilter) -> TailBatch {
+    /// The first poll starts the tail with `filter`. A tail ends a minute after its last poll. Dropping the future may lose
+    /// requests.
+    pub async fn tail(&self, tail: u64, filter: &RequestFilter) -> TailBatch {
         let mut all = TailBatch::default();
         for batch in ask(&self.0, |reply| WorkerQuery::Tail { tail, filter: filter.clone(), reply }).await {
             all.requests.extend(batch.requests);
@@ -20,6 +20,12 @@ impl Control {
             all.is_start |= batch.is_start;
         }
         all
+    }
+
+    /// The failed and slow requests since the last call, if [`Config::request_record`](crate::Config::request_record) is
+    /// set. Call it about once a second.
+    pub fn take_recorded(&self) -> Vec<Recorded> {
+        self.0.record.as_ref().map(|queue| queue.take()).unwrap_or_default()
     }
 
     /// Samples of the HTTP requests of the last five to six minutes, one for each worker and minute.

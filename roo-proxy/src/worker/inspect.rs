@@ -50,7 +50,7 @@ pub(crate) enum WorkerQuery {
     Idle { reply: oneshot::Sender<HashMap<Address, usize>> },
     CloseIdle { address: Address, request: CloseRequest },
     Ping { reply: oneshot::Sender<()> },
-    Tail { tail: Option<u64>, filter: RequestFilter, reply: oneshot::Sender<TailBatch> },
+    Tail { tail: u64, filter: RequestFilter, reply: oneshot::Sender<TailBatch> },
     Samples { reply: oneshot::Sender<Vec<Arc<RequestSample>>> },
 }
 

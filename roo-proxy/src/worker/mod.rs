@@ -121,7 +121,7 @@ impl Worker {
             measures: Measures::new(),
             journal: shared.access.as_ref().map(Writer::journal),
             spans: spans::Batch::new(shared.spans.clone()),
-            live: LiveRequests::new(),
+            live: LiveRequests::new(shared.record.as_ref()),
             turned_away: Rc::new(()),
             asked_last: Cell::new(None),
             protocol_error_log: LogThrottle::default(),

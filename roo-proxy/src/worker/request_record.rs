@@ -1,5 +1,6 @@
 //! The account of one exchange: its metrics, its span and its line in the access log.
 
+mod live;
 mod outcome;
 
 use std::rc::Rc;
@@ -21,9 +22,9 @@ use crate::net::deadline::Exchanging;
 use crate::net::idle_timeouts::Patience;
 use crate::router::Entry;
 use crate::telemetry::access_log::{End, Note, Summary};
-use crate::telemetry::live::Finished;
 use crate::telemetry::metrics::{self, MethodLabel, ProtocolLabel};
 use crate::telemetry::spans::{Sampler, Span};
+use crate::upstream::address::Address;
 
 /// Accounts for one exchange: begun with the head, ended when dropped with the response's last byte.
 pub(crate) struct Record {
@@ -31,6 +32,8 @@ pub(crate) struct Record {
     entry: Option<Arc<Entry>>,
     /// Which of the route's destinations it went to, as far as that is known.
     destination: Option<usize>,
+    /// The instance whose response the request has received itself, rather than through the cache.
+    instance: Option<Address>,
     /// Whether an upstream sent a response.
     is_answered: bool,
     outcome: OutcomeState,
@@ -49,8 +52,12 @@ pub(crate) struct Record {
     pub(crate) sent: u64,
     pub(crate) end: End,
     pub(crate) began: Instant,
+    /// When the response began. Unset for a local response that was sent at once, which saves reading the clock.
+    pub(crate) responded: Option<Instant>,
     /// When it ended, if that is known when it does: a look at the clock costs.
     pub(crate) ended: Option<Instant>,
+    /// Set once it has been measured.
+    duration: Option<Duration>,
     /// Its part of a trace, if the proxy takes part in that or writes an access log.
     pub(crate) trace: Option<Trace>,
     /// What the access log wants to know of it, if there is one.
@@ -73,6 +80,7 @@ impl Record {
         let mut record = Record {
             entry: None,
             destination: None,
+            instance: None,
             is_answered: false,
             outcome: OutcomeState::NoResponse,
             is_traffic: true,
@@ -85,7 +93,9 @@ impl Record {
             sent: 0,
             end: End::default(),
             began: Instant::now(),
+            responded: None,
             ended: None,
+            duration: None,
             trace: request.and_then(|request| trace(&client, request, id)),
             note: client
                 .worker
@@ -209,41 +219,17 @@ impl Record {
         }
     }
 
-    /// Offers the finished request to `roo tail` and `roo top`.
+    /// The response of `instance` has arrived at `time`.
     #[inline(always)]
-    pub(crate) fn observe(&self, request: Option<&Request<'_>>, id: &RequestId) {
-        let live = &self.client.worker.live;
-        let slot = live.reservoir.draw();
-        let is_success = matches!(self.status, Some(..400)) && self.end == End::Whole && self.error.is_none();
-        if slot.is_some() || !is_success || live.tails.is_any() {
-            self.add_to_live(request, id, slot);
-        }
+    pub(crate) fn received_response(&mut self, instance: Option<&Address>, time: Instant) {
+        self.instance = instance.cloned();
+        self.responded = Some(time);
     }
 
-    #[cold]
-    fn add_to_live(&self, request: Option<&Request<'_>>, id: &RequestId, slot: Option<usize>) {
-        if !self.is_traffic || std::thread::panicking() {
-            return;
-        }
-        let client = &self.client;
-        let address =
-            || request.and_then(|request| client.forwarded_ip(request)).unwrap_or(client.peer.ends.source.ip());
-        let finished = Finished {
-            request,
-            id,
-            client: &address,
-            entry: self.entry.as_deref(),
-            destination: self.destination,
-            is_answered: self.is_answered,
-            status: self.status.unwrap_or(499),
-            error: self.error,
-            root_cause: self.root_cause.map(|cause| cause.reason()),
-            end: self.end,
-            began: self.began,
-            sent_bytes: self.sent,
-            note: self.note.as_deref(),
-        };
-        client.worker.live.add(&finished, slot);
+    /// The duration of an exchange that has ended.
+    #[inline(always)]
+    fn duration(&self) -> Duration {
+        self.duration.unwrap_or_else(|| self.ended.unwrap_or_else(Instant::now).saturating_duration_since(self.began))
     }
 }
 
@@ -306,7 +292,7 @@ impl Drop for Record {
 
         // The client went away before there was an answer.
         let status = self.status.unwrap_or(499);
-        let duration = self.ended.unwrap_or_else(Instant::now).saturating_duration_since(self.began);
+        let duration = self.duration();
         worker.measures.exchange(&metrics::Exchange {
             entry: self.entry.as_ref(),
             destination: self.destination,

@@ -37,6 +37,7 @@ use crate::router::{NamedPorts, RouteTable};
 use crate::services::ServiceTable;
 use crate::telemetry::access_log::Writer;
 use crate::telemetry::event::EventSender;
+use crate::telemetry::live::RecordQueue;
 use crate::telemetry::spans::Queue;
 use crate::tls::{Common, TemporaryCertificate, Tickets, TlsAnswers};
 use crate::upstream::affinity::StickyKey;
@@ -73,6 +74,8 @@ pub(crate) struct Shared {
     pub(crate) tls_answers: watch::Sender<TlsAnswers>,
     pub(crate) temporary_certificate: ArcSwap<TemporaryCertificate>,
     pub(crate) events: EventSender,
+    /// `None` if the record of failed and slow requests is off.
+    pub(crate) record: Option<RecordQueue>,
     /// Set before the first worker starts.
     pub(crate) names: OnceLock<Arc<Names>>,
     pub(crate) config: Config,
@@ -161,6 +164,7 @@ impl Shared {
             configured_ports: listeners.addresses().map(|(scheme, address)| (scheme, address.port())).collect(),
             cluster_listeners: Snapshot::default(),
             dispatch: Dispatch::new(listeners.dispatch()),
+            record: config.request_record.map(RecordQueue::new),
             daily_limiter: config.daily_limit.map(Limiter::per_day),
             routes: Snapshot::default(),
             routes_changed: watch::Sender::new(()),

@@ -19,6 +19,12 @@ pub(super) fn is_file(text: &str) -> bool {
     matches!(to(text), Ok(Some(AccessTo::File(_))))
 }
 
+/// The mask for the record of failed and slow requests, if that is on. It keeps no more bits than the access log does.
+pub(super) fn request_record(reader: &mut Reader<'_>, log_mask: Option<AddressMask>) -> Option<AddressMask> {
+    let is_on: bool = reader.value("request-record", boolean);
+    is_on.then(|| log_mask.map_or(AddressMask::NETWORKS, |mask| mask.and(AddressMask::NETWORKS)))
+}
+
 fn to(text: &str) -> Result<Option<AccessTo>, String> {
     match (text.to_ascii_lowercase().as_str(), boolean(text)) {
         ("none" | "disabled", _) | (_, Ok(false)) => Ok(None),

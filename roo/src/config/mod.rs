@@ -171,6 +171,8 @@ pub(crate) struct Config {
     /// The log of requests, if there is to be one.
     pub(crate) access_log: Option<AccessLog>,
     pub(crate) access_log_mask: Option<roo_proxy::AddressMask>,
+    /// The mask for the addresses in the record of failed and slow requests. `None` if the record is off.
+    pub(crate) request_record: Option<roo_proxy::AddressMask>,
     pub(crate) trace: TraceContext,
     /// Where spans are exported, if they are.
     pub(crate) otlp: Option<OtlpConfig>,
@@ -268,6 +270,7 @@ impl Config {
         let is_original_stack = legacy::is_original_stack(reader, &mut warnings);
         let dead_after = if is_original_stack { legacy::DEAD_AFTER } else { reader.default("dead-after", duration) };
         warnings.extend(secret.as_ref().and_then(|given| given.verbatim.clone()));
+        let access_log_mask = reader.value("access-log-mask", access_log::mask);
         let (trace, otlp) = otlp::read(reader, &mut warnings);
         Self {
             data_dir,
@@ -319,7 +322,8 @@ impl Config {
             token: reader.read("token", token),
             audit: reader.value("audit", audit),
             access_log: access_log::read(reader),
-            access_log_mask: reader.value("access-log-mask", access_log::mask),
+            access_log_mask,
+            request_record: access_log::request_record(reader, access_log_mask),
             trace,
             otlp,
             notify: notify::read(reader),

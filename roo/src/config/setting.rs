@@ -466,6 +466,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .stored().list().default("off").see("access-log.md#masked-addresses"),
     LOGGING.setting("access-log-only", "WHICH", "Requests to log: `all`, `errors`, or a sample such as 1% plus all errors")
         .stored().default("all"),
+    LOGGING.setting("request-record", "BOOL", "Keep failed and slow requests on disk for seven days")
+        .stored().switch().default("true").see("monitoring.md#request-record"),
     LOGGING.setting("audit", "WHERE", "Audit log of API writes: `log`, `off`, or a file path")
         .output().also(&["audit-log"]).default("log").see("../how-to/secure-the-api.md#audit-log"),
     LOGGING.setting("trace", "SHARE", "Sampling rate of the W3C traces that start here; `off` passes trace headers through unchanged")

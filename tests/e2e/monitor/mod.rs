@@ -11,6 +11,7 @@ mod hosts;
 mod network;
 pub mod notify;
 mod notify_refusal;
+mod record;
 mod relays;
 mod requests;
 mod standby;

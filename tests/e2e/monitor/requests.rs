@@ -21,7 +21,7 @@ use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, ensure};
 
 /// Responds with the status in the path.
-async fn upstream() -> Result<Upstream> {
+pub(super) async fn upstream() -> Result<Upstream> {
     Upstream::serve(|request: Request<_>| async move {
         let status = request.uri().path()[1..].parse().unwrap_or(200);
         Response::builder().status::<u16>(status).body(Full::default()).expect("a response")
@@ -37,7 +37,7 @@ async fn visit_as(node: &Node, client: &str, path: &str) -> Result<()> {
 }
 
 /// Writes `bytes`, and reads until the node closes the connection.
-async fn send_raw(node: &Node, bytes: &[u8]) -> Result<String> {
+pub(super) async fn send_raw(node: &Node, bytes: &[u8]) -> Result<String> {
     let (mut reader, mut writer) = TcpStream::connect(node.http).await?.into_split();
     let mut response = String::new();
     timeout(PATIENCE, async { tokio::try_join!(writer.write_all(bytes), reader.read_to_string(&mut response)) })
@@ -46,7 +46,7 @@ async fn send_raw(node: &Node, bytes: &[u8]) -> Result<String> {
 }
 
 /// Some fields of each item of a list.
-fn columns(list: &Value, names: &[&str]) -> Value {
+pub(super) fn columns(list: &Value, names: &[&str]) -> Value {
     list.as_array()
         .into_iter()
         .flatten()
@@ -79,17 +79,17 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
     let expected = json!([[id(&nodes[1]).await?, "/pay;jsessionid=***", null, "upstream-refused", dead, request_id]]);
     assert_eq!(columns(&by_status("502").await?, &fields), expected);
     let fields = ["client", "cause", "rule"];
-    assert_eq!(columns(&by_status("500").await?, &fields), json!([["192.0.2.7", "upstream-status", "shop.test:http"]]));
-    assert_eq!(columns(&by_status("4xx").await?, &fields), json!([["127.0.0.1", "unknown-host", null]]));
+    assert_eq!(columns(&by_status("500").await?, &fields), json!([["192.0.2.0", "upstream-status", "shop.test:http"]]));
     until("the CLI prints the failures", async || {
         let text = ok(&nodes[0], &["tail", "--no-follow"]).await?;
-        ensure!(text.lines().count() == 3 && text.contains("GET dead.test/pay;jsessionid=*** cause=upstream-refused"));
+        ensure!(text.lines().count() == 2 && text.contains("GET dead.test/pay;jsessionid=*** cause=upstream-refused"));
         assert!(!text.contains("4242&") && !text.contains("hunter2"), "{text}");
-        let text = ok(&nodes[0], &["tail", "dead.test", "--no-follow", "--query"]).await?;
-        ensure!(text.lines().count() == 1 && text.contains("?card=4242&token=*** cause="), "{text}");
         Ok(())
     })
     .await?;
+    let text = ok(&nodes[0], &["tail", "--id", &request_id]).await?;
+    let end = format!(" node={} id={request_id}", id(&nodes[1]).await?);
+    ensure!(text.lines().count() == 1 && text.trim_end().ends_with(&end), "{text}");
 
     // A filtered tail starts with the failure, and then follows.
     let mut tail = Command::new(roo_bin())
@@ -120,11 +120,11 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
     let counts = |list: &str, name| columns(&top[list], &[name, "requests", "client_errors", "errors"]);
     assert_eq!(counts("clients", "client"), json!([["192.0.2.7", 6, 2, 1], ["2001:db8::/64", 3, 0, 0]]));
     assert_eq!(counts("routes", "rule"), json!([["shop.test:http", 9, 2, 1], [null, 1, 1, 0]]));
-    assert_eq!(counts("paths", "path"), json!([["/200", 4, 0, 0], ["/201", 2, 0, 0]]));
+    assert_eq!(counts("paths", "path"), json!([["/{id}", 9, 2, 1], ["/", 1, 1, 0]]));
     until("the CLI prints the tables", async || {
         let text = ok(&nodes[1], &["top", "shop.test", "--status", "403"]).await?;
         let expected = "CLIENT REQUESTS 4XX 5XX 192.0.2.7 2 2 0 ROUTE REQUESTS 4XX 5XX shop.test:http 2 2 0 \
-                        ROUTE PATH REQUESTS 4XX 5XX MEAN MAX shop.test:http /403 2 2 0 TIME TIME";
+                        ROUTE PATH REQUESTS 4XX 5XX MEAN MAX shop.test:http /{id} 2 2 0 TIME TIME";
         let words = text.split_whitespace().map(|word| if word.ends_with("ms") { "TIME" } else { word });
         ensure!(words.eq(expected.split_whitespace()), "{text}");
         Ok(())
@@ -140,6 +140,8 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
     shows(&limited, "/roo/v1/requests", |it| columns(&it["requests"], &["status"]) == json!([[502]])).await?;
     shows(&limited, "/roo/v1/top", |top| top["requests"] == 1 && top["paths"][0]["path"] == "/pay;jsessionid=***")
         .await?;
+    let lookup = limited.get("/roo/v1/requests?since=1h").await?.json()?;
+    assert_eq!(columns(&lookup["requests"], &["status"]), json!([[502]]));
     let anonymous = Api { address: api.address, token: None };
     for (caller, path, status) in [
         (&limited, "requests?rule=shop.test", 403),
@@ -148,6 +150,10 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
         (&anonymous, "top", 401),
         (api, "requests?rule=absent.test", 404),
         (api, "requests?status=50x", 400),
+        (api, "requests?since=yesterday", 400),
+        (api, "requests?since=1h&until=2h", 400),
+        (api, "requests?id=", 400),
+        (api, "requests?id=a&tail=b", 400),
         (api, "top?client=nobody", 400),
         (api, "top?limit=101", 400),
     ] {
@@ -155,7 +161,7 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
     }
 
     cluster.nodes[2].process.kill().await?;
-    let output = cli::roo(Some(&cluster.nodes[0]), &["tail", "--no-follow"]).await?;
+    let output = cli::roo(Some(&cluster.nodes[0]), &["tail", "--since", "1h"]).await?;
     ensure!(output.status.success() && cli::text(&output).contains("does not answer"), "{}", cli::text(&output));
     Ok(())
 }
@@ -176,16 +182,26 @@ async fn a_reader_that_stops_delays_nothing_and_a_clients_text_is_harmless() -> 
     let top = node.api.get("/roo/v1/top").await?.json()?;
     assert_eq!(columns(&top["paths"], &["path", "requests"]), json!([["/scan", FLOOD]]));
 
-    let hostile = "GET /\u{9b}2J\u{202e}x HTTP/1.1\r\nHost: me:hunter2@\u{9b}31m.test\r\nConnection: close\r\n\r\n";
-    send_raw(&node, hostile.as_bytes()).await?;
+    route(std::slice::from_ref(&node), "shop.test:http", &format!("http://{}", free_address()?)).await?;
+    until("the route is served", async || ok(&node, &["route", "explain", "http://shop.test/"]).await).await?;
+    let live = "/roo/v1/requests?tail=live&query=1";
+    node.api.get(live).await?;
+    let hostile = |host| {
+        format!("GET /\u{9b}2J\u{202e}x?a=1&token=hunter2 HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
+    };
+    send_raw(&node, hostile("shop.test").as_bytes()).await?;
+    send_raw(&node, hostile("me:hunter2@\u{9b}31m.test").as_bytes()).await?;
     send_raw(&node, b"\x1b[2J\r\n\r\n").await?;
+    let text = node.api.get(live).await?.text().to_string();
+    ensure!(text.is_ascii() && !text.contains("hunter2") && text.contains("a=1&token=***"), "{text}");
+    ensure!(text.matches(r#""status":400"#).count() >= 2, "{text}");
     for args in [&["tail", "--no-follow"][..], &["tail", "--no-follow", "--json"], &["top"], &["top", "--json"]] {
         let text = ok(&node, args).await?;
         assert!(text.bytes().all(|byte| matches!(byte, b'\n' | b' '..=b'~')), "{text}");
         assert!(!text.contains("hunter2"), "{text}");
     }
-    let text = ok(&node, &["tail", "--no-follow", "--status", "400"]).await?;
-    ensure!(text.matches("cause=bad-request").count() == 2 && text.contains(r"/\xC2\x9B2J\xE2\x80\xAEx"), "{text}");
+    let text = ok(&node, &["tail", "--no-follow"]).await?;
+    ensure!(text.contains(r"/\xC2\x9B2J\xE2\x80\xAEx"), "{text}");
     Ok(())
 }
 
@@ -217,7 +233,30 @@ async fn top_and_tail_name_the_slow_page() -> Result<()> {
     ensure!(text.contains("/report"), "{text}");
 
     ensure!(node.api.get(slow).await?.text().contains("/report"));
+    let text = ok(&node, &["tail", "--slower-than", "2s", "--no-follow"]).await?;
+    ensure!(text.contains("GET shop.test/report") && text.contains(" first_byte="), "{text}");
     assert_eq!(node.api.get(never).await?.json()?["requests"], json!([]));
     assert_eq!(node.api.get("/roo/v1/requests?slower_than=soon").await?.status, 400);
+    Ok(())
+}
+
+#[tokio::test]
+async fn top_folds_ids_and_sorts_by_errors() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::serve(|request: Request<_>| async move {
+        let status = if request.uri().path().starts_with("/invoices/") { 500 } else { 200 };
+        Response::builder().status(status).body(Full::default()).expect("a response")
+    })
+    .await?;
+    let node = start(Start::new(&context, "node")).await?;
+    route(std::slice::from_ref(&node), "shop.test:http", &upstream.url()).await?;
+    for path in ["/", "/", "/", "/invoices/4711", "/invoices/550e8400-e29b-41d4-a716-446655440000"] {
+        visit(&node, "shop.test", path).await?;
+    }
+
+    let top = shows(&node.api, "/roo/v1/top?sort=errors", |top| top["requests"] == 5).await?;
+    assert_eq!(columns(&top["paths"], &["path", "errors"]), json!([["/invoices/{id}", 2], ["/", 0]]));
+    let text = ok(&node, &["top", "--sort", "errors", "--limit", "1"]).await?;
+    ensure!(text.contains("/invoices/{id}"), "{text}");
     Ok(())
 }

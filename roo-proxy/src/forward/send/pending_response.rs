@@ -11,6 +11,7 @@ use crate::forward::upload::Upload;
 use crate::message::failure::Failure;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::router::Entry;
+use crate::upstream::address::Address;
 use crate::upstream::connection::Connection;
 use crate::upstream::instance::Cause;
 use crate::worker::Worker;
@@ -36,6 +37,12 @@ pub(crate) struct FinalHead<'a> {
 }
 
 impl PendingResponse {
+    /// The address of the instance that has responded.
+    #[inline(always)]
+    pub(crate) fn instance(&self) -> Option<&Address> {
+        self.connection.in_flight.as_ref().map(|request| &request.0.address)
+    }
+
     /// Counts the request as in flight until the connection is released.
     #[inline(always)]
     pub(super) fn served_by(mut self, picked: Picked) -> PendingResponse {

@@ -43,6 +43,11 @@ impl Sending<'_> {
         let has_affinity = picked.has_affinity && picked.has_peers;
         drop(picked);
 
+        // An existing note has this attempt already.
+        if self.note.is_none() {
+            self.note.get_or_insert_default().tries(&instance.upstream.url, &instance.address);
+        }
+
         let failure = match missed {
             Missed::Gone => return Err(SendError::Gone),
             Missed::Outdated => {

@@ -191,6 +191,7 @@ impl<D: Responder> Exchange<'_, D> {
         }
         let place = answered.place;
         self.record.answered(place);
+        self.record.received_response(answered.instance(), answered.answered);
 
         // The rare cases are boxed to keep this future small.
         match self
@@ -346,6 +347,7 @@ impl<D: Responder> Exchange<'_, D> {
         let is_head = self.request.is_head();
         let bytes = if is_head { 0 } else { response.body().len() };
         self.record.status = Some(response.status().as_u16());
+        self.record.responded = body.is_some().then(Instant::now);
 
         let date = &self.client.worker.date;
         let streamed = body.as_ref().map(|body| body.framing());
@@ -382,6 +384,7 @@ impl<D: Responder> Exchange<'_, D> {
             }
             Poll::Ready(Err(abort)) => abort,
             Poll::Pending => {
+                self.record.responded.get_or_insert_with(Instant::now);
                 self.record.ended = None;
                 ready!(self.downstream.poll_aborted(context))
             }

@@ -1,19 +1,20 @@
 //! What one worker keeps in memory for `roo tail` and `roo top`. All of it is bounded, and none is shared.
 //!
 //! Without a tail, a successful request costs one random number unless it is sampled. Readers ask the worker by an inquiry.
+//! Failed and slow requests go to the node's record instead (`recorder`).
 
-mod failures;
+mod recorder;
 mod request;
 mod sample;
 mod tails;
 
-use std::cell::RefCell;
-
 use tokio::time::Instant;
 
-use failures::Failures;
+pub(crate) use recorder::RecordQueue;
+use recorder::Recorder;
+pub use recorder::{LeftOut, Recorded};
 pub use request::RequestView;
-pub(crate) use request::{Finished, Outcome};
+pub(crate) use request::{Finished, SLOW_AFTER};
 pub(crate) use sample::Reservoir;
 pub use sample::{RequestSample, SampledRequest};
 use tails::Tails;
@@ -22,18 +23,16 @@ pub use tails::{RequestFilter, TailBatch};
 pub(crate) struct LiveRequests {
     pub(crate) reservoir: Reservoir,
     pub(crate) tails: Tails,
-    /// Kept apart, so that a scan for missing pages evicts no server error.
-    client_errors: RefCell<Failures>,
-    server_errors: RefCell<Failures>,
+    /// `None` if the record is off.
+    recorder: Option<Recorder>,
 }
 
 impl LiveRequests {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(record: Option<&RecordQueue>) -> Self {
         Self {
             reservoir: Reservoir::new(Instant::now()),
             tails: Tails::default(),
-            client_errors: RefCell::default(),
-            server_errors: RefCell::default(),
+            recorder: record.map(RecordQueue::recorder),
         }
     }
 
@@ -42,23 +41,17 @@ impl LiveRequests {
         if let Some(slot) = slot {
             self.reservoir.put(slot, request.sampled());
         }
-        match request.outcome() {
-            Outcome::Success => {}
-            Outcome::ClientError => self.client_errors.borrow_mut().add(request),
-            Outcome::ServerError => self.server_errors.borrow_mut().add(request),
+        if let Some(recorder) = &self.recorder
+            && request.belongs_in_record()
+        {
+            recorder.add(request);
         }
         self.tails.add(request);
     }
 
-    /// The requests of a tail since its last call. A new tail, and a call without one, get the recent failures.
-    pub(crate) fn read(&self, tail: Option<u64>, filter: &RequestFilter) -> TailBatch {
-        tail.and_then(|id| self.tails.take(id, filter, Instant::now())).unwrap_or_else(|| {
-            let (client, server) = (self.client_errors.borrow(), self.server_errors.borrow());
-            let failures = client.iter().chain(server.iter());
-            let selected =
-                failures.filter(|view| filter(view.rule.as_deref(), view.client, view.status, view.duration));
-            TailBatch { requests: selected.cloned().collect(), dropped: 0, is_start: true }
-        })
+    /// The requests of a tail since its last call. The first call starts the tail.
+    pub(crate) fn read(&self, tail: u64, filter: &RequestFilter) -> TailBatch {
+        self.tails.take(tail, filter, Instant::now()).unwrap_or(TailBatch { is_start: true, ..TailBatch::default() })
     }
 
     /// To be called about once a second.
@@ -66,7 +59,8 @@ impl LiveRequests {
         let now = Instant::now();
         self.reservoir.tick(now);
         self.tails.expire(now);
-        self.client_errors.borrow_mut().tick();
-        self.server_errors.borrow_mut().tick();
+        if let Some(recorder) = &self.recorder {
+            recorder.tick();
+        }
     }
 }

@@ -4,14 +4,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::time::Instant;
-
 use super::SampledRequest;
 use crate::codec::Request;
 use crate::config::AccessFormat;
 use crate::message::request_id::RequestId;
 use crate::router::Entry;
 use crate::telemetry::access_log::{End, Note, masked};
+use crate::upstream::address::Address;
+
+/// A request is slow if its response begins later than this.
+pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 const METHOD_BYTES_MAX: usize = 32;
 const HOST_BYTES_MAX: usize = 260;
@@ -43,12 +45,16 @@ pub struct RequestView {
     pub root_cause: Option<&'static str>,
     /// Until the last byte of the response.
     pub duration: Duration,
+    /// Until the response began. `None` if the client left before that.
+    pub first_byte: Option<Duration>,
     /// Of the response body.
     pub sent_bytes: u64,
     /// The rule that matched.
     pub rule: Option<Arc<str>>,
     /// The destination that responded, or the route's only one.
     pub upstream: Option<Arc<str>>,
+    /// The address of the instance that responded, or that was tried last.
+    pub instance: Option<String>,
     /// As in `X-Request-Id`.
     pub request_id: String,
     /// Attempts after the first.
@@ -59,42 +65,56 @@ pub struct RequestView {
     pub cache: Option<(&'static str, Option<&'static str>)>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    Success,
-    ClientError,
-    ServerError,
-}
-
 pub(crate) struct Finished<'a> {
     /// `None` if it could not be parsed.
     pub(crate) request: Option<&'a Request<'a>>,
     pub(crate) id: &'a RequestId,
     /// Called only on demand, since it may parse a header.
     pub(crate) client: &'a dyn Fn() -> IpAddr,
+    /// Whether the host has any route. Called only on demand, and only if no rule has matched.
+    pub(crate) is_known_host: &'a dyn Fn() -> bool,
     pub(crate) entry: Option<&'a Entry>,
     /// The index of the route's destination.
     pub(crate) destination: Option<usize>,
+    pub(crate) instance: Option<&'a Address>,
     /// Whether an upstream sent a response.
     pub(crate) is_answered: bool,
     pub(crate) status: u16,
     pub(crate) error: Option<&'static str>,
     pub(crate) root_cause: Option<&'static str>,
     pub(crate) end: End,
-    pub(crate) began: Instant,
+    pub(crate) time: SystemTime,
+    pub(crate) duration: Duration,
+    pub(crate) first_byte: Option<Duration>,
     pub(crate) sent_bytes: u64,
     pub(crate) note: Option<&'a Note>,
 }
 
 impl Finished<'_> {
-    pub(super) fn outcome(&self) -> Outcome {
+    pub(super) fn belongs_in_record(&self) -> bool {
+        self.is_server_error() || self.is_slow() || self.is_refusal()
+    }
+
+    fn is_server_error(&self) -> bool {
         match (self.status, self.end) {
-            (400..500, _) => Outcome::ClientError,
-            (500.., _) | (_, End::Broken | End::Stuck) => Outcome::ServerError,
-            // A gRPC error has the status 200.
-            (..300, _) if self.error.is_some() => Outcome::ServerError,
-            _ => Outcome::Success,
+            (400..500, _) => false,
+            (500.., _) | (_, End::Broken | End::Stuck) => true,
+            // A gRPC error has the status 200, and so has a stale response that the cache sends in place of an error.
+            (..300, _) => self.error.is_some(),
+            _ => false,
         }
+    }
+
+    /// A client that has left without a response has waited for the whole duration.
+    fn is_slow(&self) -> bool {
+        self.first_byte.unwrap_or(self.duration) > SLOW_AFTER
+    }
+
+    /// Whether Roo itself has refused a request for a known host, other than by asking for a login.
+    fn is_refusal(&self) -> bool {
+        let asks_for_login = self.status == 401 || self.error == Some("auth-required");
+        let is_refused = self.status >= 400 && self.error.is_some() && !asks_for_login;
+        is_refused && (self.entry.is_some() || (self.is_known_host)())
     }
 
     pub(super) fn cause(&self) -> Option<&'static str> {
@@ -114,28 +134,36 @@ impl Finished<'_> {
 
     pub(super) fn view(&self) -> RequestView {
         let target = self.target();
-        let path = without_query(target);
+        let query = Some(&target[without_query(target).len()..]).filter(|rest| rest.starts_with(b"?"));
+        RequestView {
+            // The `?` tells `masked` that parameters follow.
+            query: query.map(|query| printable(query, PATH_BYTES_MAX).chars().skip(1).collect()),
+            ..self.view_without_query((self.client)())
+        }
+    }
+
+    pub(super) fn view_without_query(&self, client: IpAddr) -> RequestView {
         let host = self
             .request
             .and_then(|request| request.authority.map(str::as_bytes).or_else(|| request.fields.host().ok().flatten()));
         let host = host.unwrap_or_default().rsplit(|byte| *byte == b'@').next().unwrap_or_default();
         let upstream = self.entry.zip(self.destination).and_then(|(entry, index)| entry.destination(index));
-        let query = Some(&target[path.len()..]).filter(|rest| rest.starts_with(b"?"));
         RequestView {
-            time: SystemTime::now(),
-            client: (self.client)(),
+            time: self.time,
+            client,
             method: printable(self.request.map_or("", |request| request.method).as_bytes(), METHOD_BYTES_MAX),
             host: printable(host, HOST_BYTES_MAX),
-            path: printable(path, PATH_BYTES_MAX),
-            // The `?` tells `masked` that parameters follow.
-            query: query.map(|query| printable(query, PATH_BYTES_MAX).chars().skip(1).collect()),
+            path: printable(without_query(self.target()), PATH_BYTES_MAX),
+            query: None,
             status: self.status,
             cause: self.cause(),
             root_cause: self.root_cause,
-            duration: self.began.elapsed(),
+            duration: self.duration,
+            first_byte: self.first_byte,
             sent_bytes: self.sent_bytes,
             rule: self.rule().cloned(),
             upstream: upstream.map(|upstream| upstream.url.clone()),
+            instance: self.instance.map(Address::to_string),
             request_id: self.id.as_str().to_owned(),
             retries: self.note.map_or(0, Note::retries),
             wait: self.note.and_then(Note::wait).map(|(reason, time)| (reason.as_str(), time)),
@@ -149,7 +177,7 @@ impl Finished<'_> {
             client: (self.client)(),
             rule: self.rule().cloned(),
             status: self.status,
-            duration_ms: self.began.elapsed().as_secs_f32() * 1000.0,
+            duration_ms: self.duration.as_secs_f32() * 1000.0,
             raw_path: path,
         }
     }
@@ -181,14 +209,18 @@ impl<'a> Finished<'a> {
             request: None,
             id,
             client: &|| IpAddr::from([192, 0, 2, 7]),
+            is_known_host: &|| true,
             entry: None,
             destination: None,
+            instance: None,
             is_answered: true,
             status,
             error: None,
             root_cause: None,
             end: End::Whole,
-            began: Instant::now(),
+            time: SystemTime::now(),
+            duration: Duration::ZERO,
+            first_byte: None,
             sent_bytes: 0,
             note: None,
         }
@@ -202,18 +234,35 @@ mod tests {
     #[test]
     fn every_failure_has_a_cause() {
         let id = RequestId::new();
-        for (status, end, error, is_answered, outcome, cause) in [
-            (200, End::Whole, None, true, Outcome::Success, None),
-            (200, End::Left, None, true, Outcome::Success, None),
-            (200, End::Broken, None, true, Outcome::ServerError, Some("upstream-aborted")),
-            (200, End::Stuck, None, true, Outcome::ServerError, Some("body-timeout")),
-            (200, End::Whole, Some("no-upstream"), false, Outcome::ServerError, Some("no-upstream")),
-            (403, End::Whole, None, false, Outcome::ClientError, Some("local-reply")),
-            (499, End::Left, None, false, Outcome::ClientError, Some("client-closed")),
-            (500, End::Whole, None, true, Outcome::ServerError, Some("upstream-status")),
+        for (status, end, error, is_answered, is_recorded, cause) in [
+            (200, End::Whole, None, true, false, None),
+            (200, End::Left, None, true, false, None),
+            (200, End::Broken, None, true, true, Some("upstream-aborted")),
+            (200, End::Stuck, None, true, true, Some("body-timeout")),
+            (200, End::Whole, Some("no-upstream"), false, true, Some("no-upstream")),
+            (308, End::Whole, Some("missing-slash"), false, false, Some("missing-slash")),
+            (401, End::Whole, Some("auth-failed"), false, false, Some("auth-failed")),
+            (403, End::Whole, Some("auth-required"), false, false, Some("auth-required")),
+            (403, End::Whole, Some("auth-denied"), false, true, Some("auth-denied")),
+            (403, End::Whole, None, false, false, Some("local-reply")),
+            (404, End::Whole, None, true, false, Some("upstream-status")),
+            (499, End::Left, None, false, false, Some("client-closed")),
+            (500, End::Whole, None, true, true, Some("upstream-status")),
         ] {
             let request = Finished { end, error, is_answered, ..Finished::with_status(status, &id) };
-            assert!(request.outcome() == outcome && request.cause() == cause, "{status} {end:?}");
+            assert_eq!((request.belongs_in_record(), request.cause()), (is_recorded, cause), "{status} {end:?}");
+        }
+    }
+
+    #[test]
+    fn a_request_is_slow_by_the_start_of_its_response() {
+        let id = RequestId::new();
+        let long = SLOW_AFTER * 2;
+        for (status, first_byte, is_recorded) in
+            [(200, Some(long), true), (200, Some(SLOW_AFTER), false), (499, None, true)]
+        {
+            let request = Finished { duration: long, first_byte, ..Finished::with_status(status, &id) };
+            assert_eq!(request.belongs_in_record(), is_recorded, "{status} {first_byte:?}");
         }
     }
 }

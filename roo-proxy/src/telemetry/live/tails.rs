@@ -26,7 +26,7 @@ pub struct TailBatch {
     pub requests: Vec<RequestView>,
     /// Selected requests that did not fit into the queue.
     pub dropped: u64,
-    /// Whether the tail is new or had ended, so that `requests` has the recent failures.
+    /// Whether the tail is new or had ended, so that earlier requests are missing.
     pub is_start: bool,
 }
 
@@ -55,9 +55,8 @@ impl Tails {
         }
         let rule = request.rule().map(|rule| &**rule);
         let client = (request.client)();
-        let duration = request.began.elapsed();
 
-        let is_selected = |tail: &&mut Tail| (tail.filter)(rule, client, request.status, duration);
+        let is_selected = |tail: &&mut Tail| (tail.filter)(rule, client, request.status, request.duration);
         for tail in self.all.borrow_mut().iter_mut().filter(is_selected) {
             if tail.pending.requests.len() < QUEUE_MAX {
                 tail.pending.requests.push(request.view());

@@ -167,7 +167,7 @@ async fn until_waiting(bench: &Bench, requests: usize) {
 async fn tail(bench: &Bench) -> Vec<RequestView> {
     until("no request is in flight", || bench.control.stats().requests == 0).await;
     let all: RequestFilter = Arc::new(|_, _, _, _| true);
-    bench.control.tail(Some(1), &all).await.requests
+    bench.control.tail(1, &all).await.requests
 }
 
 /// A counter of the route, summed over all tests.

@@ -23,7 +23,7 @@ use crate::features::discovery::check;
 use crate::features::discovery::cli::{host, lobbyctl, service};
 use crate::features::domains::cli as domain;
 use crate::features::kv::cli::{kv, lease, txn};
-use crate::features::monitor::cli::{connections, doctor, explain, notify, requests, traffic};
+use crate::features::monitor::cli::{connections, doctor, explain, notify, requests, tail, traffic};
 use crate::features::routes::cli::{apply, policy, route};
 use crate::features::settings::cli as config;
 use crate::features::sites::cli as site;
@@ -56,8 +56,8 @@ enum Command {
     Status(ClientArgs),
     /// Check the cluster for common faults, and say how to fix them
     Doctor(doctor::Args),
-    /// Show the recent failures, then the live requests of all nodes
-    Tail(requests::TailArgs),
+    /// Show the failed and slow requests of all nodes, then the live requests
+    Tail(tail::TailArgs),
     /// Show the busiest clients, routes and paths of the last five minutes
     Top(requests::TopArgs),
     /// Show the requests, errors, bytes, latency and problems of up to 30 days
@@ -235,7 +235,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Token(args) => token::run(&args),
         Command::Status(args) => client::block_on(status::run(&args)),
         Command::Doctor(args) => client::block_on(doctor::run(&args)),
-        Command::Tail(args) => client::block_on(requests::tail(&args)),
+        Command::Tail(args) => client::block_on(tail::run(&args)),
         Command::Top(args) => client::block_on(requests::top(&args)),
         Command::Traffic(args) => client::block_on(traffic::run(&args)),
         Command::Notify(args) => client::block_on(notify::run(&args.client, &args.command)),

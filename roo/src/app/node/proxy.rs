@@ -43,6 +43,7 @@ pub(super) fn start(
         cache_bytes: config.cache_bytes as u64,
         file_roots: config.file_roots.clone().into(),
         address_mask: config.access_log_mask,
+        request_record: config.request_record,
         ..roo_proxy::Config::default()
     };
 

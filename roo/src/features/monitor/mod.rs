@@ -3,8 +3,9 @@
 //! Each node keeps its own figures. The node that is asked calls all others and merges their answers, so nothing
 //! here needs a quorum.
 //!
-//! The charts, `roo doctor`, `roo tail` and `roo top` all work that way. For the last two, each worker thread keeps its
-//! recent failures, a sample of its requests, and one queue per reader (`telemetry::live` in `roo-proxy`).
+//! The charts, `roo doctor`, `roo tail` and `roo top` all work that way. For the last two, each worker thread keeps a
+//! sample of its requests and one queue per reader (`telemetry::live` in `roo-proxy`), and each node keeps a record of its
+//! failed and slow requests (`requests::record`).
 
 pub(crate) mod accepted;
 pub(crate) mod api;
@@ -76,6 +77,7 @@ pub(crate) struct Monitor {
     scaled: scale::ScalerStatus,
     traffic: Mutex<traffic::Recorder>,
     archive: traffic::archive::Archive,
+    record: Arc<requests::record::Record>,
     settings: doctor::Settings,
     name: String,
     /// The rule of `--dashboard-host`. Its polling would fill the lists of requests.
@@ -120,6 +122,7 @@ impl Monitor {
                 context.config.dashboard_host.as_ref(),
             )),
             archive: traffic::archive::Archive::new(&context.config.data_dir),
+            record: requests::record::Record::start(context),
             settings: doctor::Settings::new(context.config, listeners),
         });
 

@@ -63,7 +63,7 @@ paths:
   /roo/v1/requests:
     get:
       operationId: listRequests
-      summary: the recent failures, or with `tail` the requests since the last call
+      summary: recorded failed and slow requests, or with `tail` live requests
       description: needs a token if the cluster has a secret
       x-access: key
       parameters:
@@ -71,8 +71,11 @@ paths:
         - {name: status, in: query, description: "Only these statuses, such as `404,5xx,400-403`.", schema: {type: string}}
         - {name: client, in: query, description: Only these comma-separated addresses or networks., schema: {type: string}}
         - {name: slower_than, in: query, description: "Only requests that took at least this long, such as `1s`.", schema: {type: string}}
-        - {name: tail, in: query, description: "A random name. The first call with it returns the recent failures, and each further call with the same parameters the requests since. It expires after a minute without a call.", schema: {type: string, maxLength: 64}}
-        - {name: query, in: query, description: Include query strings. Needs an admin token., schema: {type: boolean}}
+        - {name: id, in: query, description: Search the record for this request ID., schema: {type: string, minLength: 1, maxLength: 128}}
+        - {name: since, in: query, description: "Search the record from this time on, such as `2h` or `2027-03-05T14:30Z`. Without `id`, `since` and `until`, each node returns up to 200 requests of the last hour.", schema: {type: string}}
+        - {name: until, in: query, description: Search the record before this time., schema: {type: string}}
+        - {name: tail, in: query, description: "A random name. The first call with it returns the record's last hour, and each further call with the same parameters the requests since. It expires after a minute without a call.", schema: {type: string, maxLength: 64}}
+        - {name: query, in: query, description: Include the query strings of live requests. Needs an admin token., schema: {type: boolean}}
       responses: {"200": {description: The requests of the routes that the caller may read., json: {$ref: LiveRequests}}}
       x-errors: {"400": [bad-query, bad-origin], "404": [not-found]}
   /roo/v1/top:
@@ -85,7 +88,7 @@ paths:
         - {name: rule, in: query, description: "Only this host, origin, path with the routes below it, or named rule.", schema: {type: string}}
         - {name: status, in: query, description: "Only these statuses, such as `404,5xx,400-403`.", schema: {type: string}}
         - {name: client, in: query, description: Only these comma-separated addresses or networks., schema: {type: string}}
-        - {name: sort, in: query, description: "The order of the paths; `time` is their mean duration.", schema: {enum: [requests, time], default: requests}}
+        - {name: sort, in: query, description: "The order of the paths; `time` is their mean duration, and `errors` their number of 5xx.", schema: {enum: [requests, time, errors], default: requests}}
         - {name: limit, in: query, description: The rows of each list., schema: {type: integer, minimum: 1, maximum: 100, default: 10}}
       responses: {"200": {description: The figures of the routes that the caller may read., json: {$ref: Top}}}
       x-errors: {"400": [bad-query, bad-origin], "404": [not-found]}

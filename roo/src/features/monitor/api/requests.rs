@@ -12,11 +12,15 @@ use crate::api::{ApiError, InQuery, Rights};
 use crate::features::monitor::Selection;
 use crate::features::monitor::model::requests::{LiveRequests, PathOrder, Top};
 use crate::features::monitor::requests::filter::{self, Filter};
+use crate::features::monitor::requests::record::{Lookup, Micros};
+use crate::features::monitor::requests::tail::Source;
+use crate::features::monitor::requests::time;
 use crate::features::routes::pause::Target;
 use crate::input::{self, quote};
 use crate::store::keys;
 
 const TAIL_BYTES_MAX: usize = 64;
+const ID_BYTES_MAX: usize = 128;
 const LIMIT: usize = 10;
 const LIMIT_MAX: usize = 100;
 
@@ -27,6 +31,9 @@ pub(crate) struct TailQuery {
     status: String,
     client: String,
     slower_than: String,
+    id: Option<String>,
+    since: Option<String>,
+    until: Option<String>,
     tail: Option<String>,
     #[serde(deserialize_with = "flag")]
     query: bool,
@@ -48,19 +55,51 @@ pub(crate) async fn tail(
     rights: Rights,
     query: InQuery<TailQuery>,
 ) -> Result<Json<LiveRequests>, ApiError> {
-    let Query(TailQuery { rule, status, client, slower_than, tail, query }) = query?;
-    let mut filter = filter(&api, &rights, &rule, &status, &client)?;
-    if !slower_than.is_empty() {
+    let Query(query) = query?;
+    let mut filter = filter(&api, &rights, &query.rule, &query.status, &query.client)?;
+    if !query.slower_than.is_empty() {
         filter.slower_than =
-            input::duration(&slower_than).map_err(|error| bad_query(format!("`slower_than`: {error}")))?;
+            input::duration(&query.slower_than).map_err(|error| bad_query(format!("`slower_than`: {error}")))?;
     }
-    if query {
+    if query.query {
         rights.check_admin()?;
     }
-    if tail.as_ref().is_some_and(|tail| tail.len() > TAIL_BYTES_MAX) {
-        return Err(bad_query(format!("`tail` has more than {TAIL_BYTES_MAX} bytes; choose a shorter name")));
+    Ok(Json(api.monitor.tail(source(&query)?, filter, query.query).await))
+}
+
+fn source(query: &TailQuery) -> Result<Source, ApiError> {
+    let is_lookup = query.id.is_some() || query.since.is_some() || query.until.is_some();
+    match &query.tail {
+        None if is_lookup => lookup(query).map(Source::Record),
+        None => Ok(Source::Recent),
+        Some(_) if is_lookup => Err(bad_query("`id`, `since` and `until` search the record; remove `tail`".to_owned())),
+        Some(name) if name.len() > TAIL_BYTES_MAX => {
+            Err(bad_query(format!("`tail` has more than {TAIL_BYTES_MAX} bytes; choose a shorter name")))
+        }
+        Some(name) => Ok(Source::Tail(name.clone())),
     }
-    Ok(Json(api.monitor.tail(tail, filter, query).await))
+}
+
+fn lookup(query: &TailQuery) -> Result<Lookup, ApiError> {
+    let since = parse_time("since", query.since.as_deref())?.unwrap_or(Micros::MIN);
+    let until = parse_time("until", query.until.as_deref())?.unwrap_or(Micros::MAX);
+    if let (Some(start), Some(end)) = (&query.since, &query.until)
+        && since > until
+    {
+        return Err(bad_query(format!("the period from {} until {} ends before it starts", quote(start), quote(end)))
+            .hint("a duration counts back from now, so `since` needs the longer one"));
+    }
+
+    let id = query.id.as_deref().map(str::trim);
+    if let Some(id) = id.filter(|id| id.is_empty() || id.len() > ID_BYTES_MAX) {
+        return Err(bad_query(format!("invalid request ID {}: expected 1 to {ID_BYTES_MAX} bytes", quote(id)))
+            .hint("copy the ID from the error page, or from the response's `X-Request-Id` header"));
+    }
+    Ok(Lookup { since, until, id: id.map(str::to_owned) })
+}
+
+fn parse_time(name: &str, text: Option<&str>) -> Result<Option<Micros>, ApiError> {
+    text.map(time::parse).transpose().map_err(|error| bad_query(format!("`{name}`: {error}")))
 }
 
 /// `GET /roo/v1/top`.

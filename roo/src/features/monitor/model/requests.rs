@@ -1,10 +1,10 @@
-//! Live requests, and the busiest clients, routes and paths.
+//! Live and recorded requests, and the busiest clients, routes and paths.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::Id;
 use crate::model::traffic::AnsweringNodes;
+use crate::model::{Id, Time};
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct LiveRequests {
@@ -12,14 +12,63 @@ pub(crate) struct LiveRequests {
     pub(crate) requests: Vec<LiveRequest>,
     /// Selected requests that are left out, because they came faster than they were read.
     pub(crate) dropped: u64,
-    /// Whether a node sent its recent failures: it did not know the `tail`, so earlier requests are missing.
+    /// Whether a node sent the record's last hour: it did not know the `tail`, so other earlier requests are missing.
     pub(crate) started: bool,
+    /// Recorded requests of the last hour that are not listed. `since=1h` lists them.
+    #[serde(default)]
+    pub(crate) omitted: u64,
+    /// The `since` of the next page, if there is one.
+    pub(crate) next: Option<String>,
+    /// Requests of these routes and statuses that the record has only counted. The highest count is first.
+    #[serde(default)]
+    pub(crate) left_out: Vec<LeftOutRequests>,
+    /// Why a node's record may be incomplete.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
     pub(crate) nodes: AnsweringNodes,
+}
+
+/// The period from `first` to `last` overlaps the selected one, and may exceed it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct LeftOutRequests {
+    pub(crate) rule: Option<String>,
+    /// Null for the sum of various routes and statuses.
+    pub(crate) status: Option<u16>,
+    pub(crate) cause: Option<String>,
+    pub(crate) first: Time,
+    pub(crate) last: Time,
+    pub(crate) count: u64,
 }
 
 /// Text from the client is shortened, and bytes other than printable ASCII are written as `\xNN`.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct LiveRequest {
+    #[serde(flatten)]
+    pub(crate) summary: RequestSummary,
+    /// For a request from the record: the leading bits of `client` that were kept.
+    pub(crate) client_bits: Option<u8>,
+    /// The address of the instance that responded, or that was tried last.
+    pub(crate) instance: Option<String>,
+    /// Until the response began. Null if the client left before that.
+    pub(crate) first_byte_ms: Option<f64>,
+}
+
+impl LiveRequest {
+    /// Identifies the request, and sorts by time.
+    pub(crate) fn key(&self) -> (&str, &str, &str) {
+        (&self.summary.time, &self.summary.node.0, &self.summary.request_id)
+    }
+}
+
+impl From<RequestSummary> for LiveRequest {
+    fn from(summary: RequestSummary) -> Self {
+        Self { summary, client_bits: None, instance: None, first_byte_ms: None }
+    }
+}
+
+// Nodes of 0.12.0 send this in postcard, so a new field belongs in `LiveRequest`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RequestSummary {
     /// When it ended, in RFC 3339.
     pub(crate) time: String,
     pub(crate) node: Id,
@@ -62,9 +111,11 @@ pub(crate) enum PathOrder {
     Requests,
     /// The longest mean duration first.
     Time,
+    /// The most 5xx first, and then the most 4xx.
+    Errors,
 }
 
-/// Each list has the most requests first, unless the paths are sorted by time.
+/// Each list has the most requests first, unless the paths have another order.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Top {
     /// How far back the figures reach.
@@ -97,10 +148,11 @@ pub(crate) struct TopRoute {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct TopPath {
     pub(crate) rule: Option<String>,
+    /// With `{id}` in place of numbers, UUIDs and long hexadecimal segments.
     pub(crate) path: String,
     #[serde(flatten)]
     pub(crate) counts: RequestCounts,
-    /// Until the last byte of the response. Null for WebSockets, and for the requests of nodes of 0.11.0.
+    /// Until the last byte of the response. Null for WebSockets.
     pub(crate) mean_ms: Option<f64>,
     pub(crate) max_ms: Option<f64>,
 }

@@ -28,19 +28,39 @@ pub(crate) struct Filter {
 
 impl Filter {
     /// `hidden` is a rule that is selected only by name.
-    pub(super) fn compile(self, hidden: Option<String>) -> RequestFilter {
-        let Self { scope, target, statuses, clients, slower_than } = self;
-        let clients: Vec<IpNet> = clients.into_iter().filter_map(|(ip, length)| IpNet::new(ip, length).ok()).collect();
+    pub(super) fn matcher(&self, hidden: Option<String>) -> Matcher {
+        let clients = self.clients.iter().filter_map(|(ip, length)| IpNet::new(*ip, *length).ok()).collect();
+        Matcher { filter: self.clone(), clients, hidden }
+    }
+}
+
+/// A [`Filter`] that is ready to test requests.
+pub(crate) struct Matcher {
+    filter: Filter,
+    clients: Vec<IpNet>,
+    hidden: Option<String>,
+}
+
+impl Matcher {
+    pub(super) fn has_rule_and_status(&self, rule: Option<&str>, status: u16) -> bool {
+        let Filter { scope, target, statuses, .. } = &self.filter;
+        let has_rule = match (rule, target) {
+            (Some(rule), Some(target)) => covers(target, rule) && scope.includes(rule),
+            (Some(rule), None) => self.hidden.as_deref() != Some(rule) && scope.includes(rule),
+            (None, target) => target.is_none() && *scope == Selection::All,
+        };
+        has_rule && (statuses.is_empty() || statuses.iter().any(|range| range.contains(&status)))
+    }
+
+    /// The record has only a client's network, so `--client 192.0.2.7` finds the requests of `192.0.2.0/24`.
+    pub(super) fn has_client_and_duration(&self, client: IpNet, duration: Duration) -> bool {
+        let overlaps = |wanted: &IpNet| wanted.contains(&client) || client.contains(wanted);
+        duration >= self.filter.slower_than && (self.clients.is_empty() || self.clients.iter().any(overlaps))
+    }
+
+    pub(super) fn into_request_filter(self) -> RequestFilter {
         Arc::new(move |rule, client, status, duration| {
-            let has_rule = match (rule, &target) {
-                (Some(rule), Some(target)) => covers(target, rule) && scope.includes(rule),
-                (Some(rule), None) => hidden.as_deref() != Some(rule) && scope.includes(rule),
-                (None, target) => target.is_none() && scope == Selection::All,
-            };
-            has_rule
-                && duration >= slower_than
-                && (statuses.is_empty() || statuses.iter().any(|range| range.contains(&status)))
-                && (clients.is_empty() || clients.iter().any(|network| network.contains(&client)))
+            self.has_rule_and_status(rule, status) && self.has_client_and_duration(client.into(), duration)
         })
     }
 }

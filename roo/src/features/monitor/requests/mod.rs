@@ -1,7 +1,10 @@
 //! The requests of all nodes, for `roo tail` and `roo top`.
 
+mod endpoint;
 pub(crate) mod filter;
-mod tail;
+pub(super) mod record;
+pub(super) mod tail;
+pub(super) mod time;
 mod top;
 
 use std::sync::Arc;

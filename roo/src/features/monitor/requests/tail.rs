@@ -1,119 +1,229 @@
-//! Live requests. The reader polls, so a slow one only overflows its own queues in the workers.
+//! Live and recorded requests. The reader polls, so a slow one only overflows its own queues in the workers.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use roo_kv::{CallError, NodeId};
 use roo_proxy::RequestView;
 use serde::{Deserialize, Serialize};
 
 use super::filter::Filter;
-use crate::features::monitor::model::requests::{LiveRequest, LiveRequests};
+use super::record::{self, Choice, Count, Found, Lookup, Search};
+use super::time;
+use crate::features::monitor::model::requests::{LeftOutRequests, LiveRequest, LiveRequests, RequestSummary};
 use crate::features::monitor::{Monitor, calls};
-use crate::model::Id;
+use crate::model::{Id, Time};
 
-/// The question is a [`TailRequest`] and its [`Filter::slower_than`].
-const TOPIC: &str = "tail/2";
-/// The topic of 0.11.0. The question is a [`TailRequest`].
-const PREVIOUS_TOPIC: &str = "tail/1";
+/// The messages are a [`TailRequest`] and a [`TailResponse`].
+const TOPIC: &str = "tail/3";
+/// The topic of 0.12.0. The question is a [`PreviousRequest`] and its [`Filter::slower_than`].
+const PREVIOUS_TOPIC: &str = "tail/2";
+/// Leaves a node whose disk hangs the time to say so.
+const TIMEOUT: Duration = record::SEARCH_TIMEOUT.saturating_add(calls::TIMEOUT);
 
 /// Keeps an answer below the size limit of calls.
 const ANSWER_BYTES_MAX: usize = 768 << 10;
 const RESPONSE_REQUESTS_MAX: usize = 5000;
-/// How many of the recent failures a reader gets from each node, for client errors and again for others.
-const RECENT_MAX: usize = 200;
+/// How far back the recent requests reach.
+const RECENT: Duration = Duration::from_hours(1);
+
+/// The requests that a caller asks for.
+#[derive(Debug, Clone, Hash, Serialize, Deserialize)]
+pub(crate) enum Source {
+    /// An overview of the record's last hour.
+    Recent,
+    /// The requests since the last call with this name. The first call returns the recent requests.
+    Tail(String),
+    Record(Lookup),
+}
 
 #[derive(Hash, Serialize, Deserialize)]
 struct TailRequest {
+    source: Source,
+    filter: Filter,
+    slower_than: Duration,
+    has_query: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct TailResponse {
+    found: Found,
+    dropped: u64,
+    is_start: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PreviousRequest {
     tail: Option<String>,
     filter: Filter,
     has_query: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct TailResponse {
-    requests: Vec<LiveRequest>,
+struct PreviousResponse {
+    requests: Vec<RequestSummary>,
     dropped: u64,
     is_start: bool,
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, (mut request, slower_than): (TailRequest, Duration)| async move {
-        request.filter.slower_than = slower_than;
-        monitor.own_tail(request).await
+    calls::serve_json(monitor, TOPIC, |monitor, request: TailRequest| async move { monitor.own_tail(request).await });
+    calls::serve(monitor, PREVIOUS_TOPIC, |monitor, (request, slower_than): (PreviousRequest, Duration)| async move {
+        let PreviousRequest { tail, filter, has_query } = request;
+        let source = tail.map_or(Source::Recent, Source::Tail);
+        let TailResponse { found, dropped, is_start } =
+            monitor.own_tail(TailRequest { source, filter, slower_than, has_query }).await;
+        let requests = found.requests.into_iter().map(|request| request.summary).collect();
+        PreviousResponse { requests, dropped, is_start }
     });
-    calls::serve(
-        monitor,
-        PREVIOUS_TOPIC,
-        |monitor, request: TailRequest| async move { monitor.own_tail(request).await },
-    );
 }
 
 impl Monitor {
-    /// Polls the tail with this name on all nodes. Without a name, returns the recent failures.
-    pub(crate) async fn tail(&self, tail: Option<String>, filter: Filter, has_query: bool) -> LiveRequests {
-        let slower_than = filter.slower_than;
-        let question = (TailRequest { tail, filter, has_query }, slower_than);
-        let answers = calls::ask_each(&self.store, calls::TIMEOUT, |node, timeout| {
-            let previous = (PREVIOUS_TOPIC, &question.0);
-            calls::ask_or_previous::<TailResponse, TailResponse>(
-                &self.store,
-                node,
-                (TOPIC, &question),
-                previous,
-                timeout,
-            )
-        })
-        .await;
+    /// The requests of all nodes.
+    pub(crate) async fn tail(&self, source: Source, filter: Filter, has_query: bool) -> LiveRequests {
+        let question = TailRequest { source, slower_than: filter.slower_than, filter, has_query };
+        let answers =
+            calls::ask_each(&self.store, TIMEOUT, |node, timeout| self.ask_tail(node, &question, timeout)).await;
+        let nodes = answers.coverage();
 
-        let mut all = LiveRequests { requests: Vec::new(), dropped: 0, started: false, nodes: answers.coverage() };
-        for (_, answer) in answers.answered {
-            all.requests.extend(answer.requests);
-            all.dropped = all.dropped.saturating_add(answer.dropped);
-            all.started |= answer.is_start;
+        let mut all = TailResponse::default();
+        for (node, TailResponse { found, dropped, is_start }) in answers.answered {
+            all.found.requests.extend(found.requests);
+            all.found.omitted = all.found.omitted.saturating_add(found.omitted);
+            all.found.next = all.found.next.into_iter().chain(found.next).min();
+            all.found.left_out.merge(&found.left_out);
+            all.found.warnings.extend(found.warnings.iter().map(|warning| format!("{node} {warning}")));
+            all.dropped = all.dropped.saturating_add(dropped);
+            all.is_start |= is_start;
         }
-        // A node of 0.11.0 sends fast requests too.
-        all.requests.retain(|request| request.duration_ms >= slower_than.as_micros() as f64 / 1000.0);
 
-        all.requests.sort_by(|a, b| a.time.cmp(&b.time));
-        let excess = all.requests.len().saturating_sub(RESPONSE_REQUESTS_MAX);
-        all.requests.drain(..excess);
-        all.dropped = all.dropped.saturating_add(excess as u64);
-        all
+        if let Source::Record(_) = question.source {
+            all.found.shorten(Choice::Page);
+        } else {
+            all.found.requests.sort_by(|a, b| a.key().cmp(&b.key()));
+            all.keep_newest(RESPONSE_REQUESTS_MAX);
+        }
+
+        let Found { requests, omitted, next, mut left_out, warnings } = all.found;
+        left_out.0.sort_by_key(|count| std::cmp::Reverse(count.count));
+        let left_out = left_out.0.into_iter().map(left_out_row).collect();
+        LiveRequests { requests, dropped: all.dropped, started: all.is_start, omitted, next, left_out, warnings, nodes }
     }
 
-    async fn own_tail(&self, request: TailRequest) -> TailResponse {
+    async fn ask_tail(
+        &self,
+        node: NodeId,
+        question: &TailRequest,
+        timeout: Duration,
+    ) -> Result<TailResponse, CallError> {
+        let answer = calls::ask_json(&self.store, node, TOPIC, question, timeout).await;
+        if !matches!(answer, Err(CallError::UnknownTopic { .. })) {
+            return answer;
+        }
+
+        let tail = if let Source::Tail(name) = &question.source { Some(name.clone()) } else { None };
+        let request = PreviousRequest { tail, filter: question.filter.clone(), has_query: question.has_query };
+        let PreviousResponse { mut requests, dropped, is_start } =
+            calls::ask(&self.store, node, PREVIOUS_TOPIC, &(request, question.slower_than), timeout).await?;
+
+        let mut found = Found::default();
+        if let Source::Record(lookup) = &question.source {
+            requests.retain(|request| is_looked_up(request, lookup));
+            found.warnings.push("runs an older release, which keeps only a few failures of the last hour".to_owned());
+        }
+        found.requests = requests.into_iter().map(LiveRequest::from).collect();
+        Ok(TailResponse { found, dropped, is_start })
+    }
+
+    async fn own_tail(&self, mut request: TailRequest) -> TailResponse {
+        request.filter.slower_than = request.slower_than;
+        let mut response = match &request.source {
+            Source::Recent => self.recent(&request.filter).await,
+            Source::Tail(_) => self.follow(&request).await,
+            Source::Record(lookup) => {
+                let mut found = self.search(lookup, &request.filter, Choice::Page).await;
+                found.end_page_after(fitting(found.requests.iter()));
+                return TailResponse { found, ..TailResponse::default() };
+            }
+        };
+        response.keep_newest(fitting(response.found.requests.iter().rev()));
+        response
+    }
+
+    async fn recent(&self, filter: &Filter) -> TailResponse {
+        let lookup = Lookup { since: time::ago(RECENT), until: time::now(), id: None };
+        let found = self.search(&lookup, filter, Choice::Overview).await;
+        TailResponse { found, dropped: 0, is_start: true }
+    }
+
+    async fn follow(&self, request: &TailRequest) -> TailResponse {
         // The ID depends on the caller's scope, so that the name of somebody else's tail is of no use.
         let mut hasher = DefaultHasher::new();
         request.hash(&mut hasher);
-        let id = request.tail.is_some().then(|| hasher.finish());
-        let mut batch = self.control.tail(id, &request.filter.compile(self.dashboard_rule.clone())).await;
-        batch.requests.sort_by_key(|view| std::cmp::Reverse(view.time));
+        let id = hasher.finish();
+        let filter = request.filter.matcher(self.dashboard_rule.clone()).into_request_filter();
+
+        let mut response = TailResponse::default();
+        let mut batch = self.control.tail(id, &filter).await;
         if batch.is_start {
-            let mut counts = [0; 2];
-            batch.requests.retain(|view| {
-                let count = &mut counts[usize::from((400..500).contains(&view.status))];
-                *count += 1;
-                *count <= RECENT_MAX
-            });
+            response = self.recent(&request.filter).await;
+            // A failure just after the start is both in the record and in the tail. Taking it now lists it once.
+            let meanwhile = self.control.tail(id, &filter).await;
+            batch.requests.extend(meanwhile.requests);
+            batch.dropped += meanwhile.dropped;
         }
-        let (node, total, mut bytes) = (Id::of(self.store.status().node_id), batch.requests.len(), 0);
-        let rows = batch.requests.into_iter().map(|view| row(view, &node, request.has_query));
-        let requests: Vec<LiveRequest> = rows
-            .take_while(|row| {
-                bytes += postcard::to_vec(row).map_or(0, |encoded| encoded.len());
-                bytes <= ANSWER_BYTES_MAX
-            })
-            .collect();
-        TailResponse { dropped: batch.dropped + (total - requests.len()) as u64, requests, is_start: batch.is_start }
+
+        let node = Id::of(self.store.status().node_id);
+        let requests = &mut response.found.requests;
+        requests.splice(..0, batch.requests.into_iter().map(|view| row(view, &node, request.has_query)));
+        requests.sort_by(|a, b| a.key().cmp(&b.key()));
+        requests.dedup_by(|a, b| a.key() == b.key());
+        response.dropped = batch.dropped;
+        response
+    }
+
+    async fn search(&self, lookup: &Lookup, filter: &Filter, choice: Choice) -> Found {
+        let node = Id::of(self.store.status().node_id);
+        // An expired file may not have been deleted yet.
+        let lookup = Lookup { since: lookup.since.max(time::ago(record::RETENTION)), ..lookup.clone() };
+        let hidden = self.dashboard_rule.clone().filter(|_| lookup.id.is_none());
+        self.record.search(|| Search::new(lookup.clone(), filter.matcher(hidden.clone()), choice, node.clone())).await
     }
 }
 
+impl TailResponse {
+    fn keep_newest(&mut self, count: usize) {
+        let excess = self.found.requests.len().saturating_sub(count);
+        self.found.requests.drain(..excess);
+        self.dropped = self.dropped.saturating_add(excess as u64);
+    }
+}
+
+/// How many of these requests fit into an answer.
+fn fitting<'a>(requests: impl Iterator<Item = &'a LiveRequest>) -> usize {
+    let mut bytes = 0;
+    let fitting = requests.take_while(|request| {
+        bytes += serde_json::to_vec(request).map_or(0, |encoded| encoded.len());
+        bytes <= ANSWER_BYTES_MAX
+    });
+    fitting.count()
+}
+
+fn is_looked_up(request: &RequestSummary, lookup: &Lookup) -> bool {
+    let is_in_period = time::of_text(&request.time).is_some_and(|time| (lookup.since..lookup.until).contains(&time));
+    is_in_period && lookup.id.as_ref().is_none_or(|id| *id == request.request_id)
+}
+
+fn left_out_row(Count { rule, status, cause, first, last, count }: Count) -> LeftOutRequests {
+    let status = Some(status).filter(|status| *status != 0);
+    LeftOutRequests { rule, status, cause, first: Time(time::text(first)), last: Time(time::text(last)), count }
+}
+
 fn row(view: RequestView, node: &Id, has_query: bool) -> LiveRequest {
-    LiveRequest {
-        // With a fixed number of digits, the text sorts by time.
-        time: format!("{:.6}", Timestamp::try_from(view.time).unwrap_or_default()),
+    let milliseconds = |time: Duration| time.as_micros() as f64 / 1000.0;
+    let summary = RequestSummary {
+        time: time::text(time::of_system(view.time)),
         node: node.clone(),
         client: view.client.to_string(),
         method: view.method,
@@ -123,16 +233,22 @@ fn row(view: RequestView, node: &Id, has_query: bool) -> LiveRequest {
         status: view.status,
         cause: view.cause.map(str::to_owned),
         root_cause: view.root_cause.map(str::to_owned),
-        duration_ms: view.duration.as_micros() as f64 / 1000.0,
+        duration_ms: milliseconds(view.duration),
         sent_bytes: view.sent_bytes,
         retries: view.retries,
         cache: view.cache.map(|(result, _)| result.to_owned()),
         cache_reason: view.cache.and_then(|(_, reason)| reason).map(str::to_owned),
         waited_for: view.wait.map(|(reason, _)| reason.to_owned()),
-        wait_ms: view.wait.map(|(_, time)| time.as_micros() as f64 / 1000.0),
+        wait_ms: view.wait.map(|(_, time)| milliseconds(time)),
         rule: view.rule.as_deref().map(str::to_owned),
         upstream: view.upstream.as_deref().map(str::to_owned),
         request_id: view.request_id,
+    };
+    LiveRequest {
+        summary,
+        client_bits: None,
+        instance: view.instance,
+        first_byte_ms: view.first_byte.map(milliseconds),
     }
 }
 
@@ -142,7 +258,7 @@ mod tests {
 
     #[test]
     fn messages_match_their_samples() {
-        crate::store::topic_samples::check::<(TailRequest, Duration), TailResponse>(TOPIC);
-        crate::store::topic_samples::check::<TailRequest, TailResponse>(PREVIOUS_TOPIC);
+        crate::store::topic_samples::check_json::<TailRequest, TailResponse>(TOPIC);
+        crate::store::topic_samples::check::<(PreviousRequest, Duration), PreviousResponse>(PREVIOUS_TOPIC);
     }
 }

@@ -1,4 +1,4 @@
-//! The busiest clients and routes, and the busiest or slowest paths, counted from the workers' samples when somebody asks.
+//! The busiest clients and routes, and the busiest, slowest or most failing endpoints, counted from the workers' samples when somebody asks.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -10,15 +10,16 @@ use std::time::Duration;
 use roo_proxy::{RequestFilter, RequestSample};
 use serde::{Deserialize, Serialize};
 
+use super::endpoint;
 use super::filter::Filter;
 use crate::features::monitor::model::requests::{PathOrder, RequestCounts, Top, TopClient, TopPath, TopRoute};
 use crate::features::monitor::{Monitor, calls};
 use crate::task::spawn_blocking;
 
 /// The question is a [`Filter`] and a [`PathOrder`], and the answer a [`TimedTally`].
-const TOPIC: &str = "top/2";
-/// The topic of 0.11.0. The question is a [`Filter`] and the answer a [`Tally`].
-const PREVIOUS_TOPIC: &str = "top/1";
+const TOPIC: &str = "top/3";
+/// The topic of 0.12.0. It has the same messages, but no [`PathOrder::Errors`], and that release folds no paths.
+const PREVIOUS_TOPIC: &str = "top/2";
 
 /// The rows of each list that a node sends. More than are shown, since a row may rank differently on each node.
 const NODE_ROWS_MAX: usize = 250;
@@ -35,7 +36,7 @@ struct TimedTally {
 /// The durations of a path's requests.
 #[derive(Default, Clone, Copy, Serialize, Deserialize)]
 struct Times {
-    /// Without those of nodes that send no times.
+    /// Without WebSockets.
     requests: f64,
     total_ms: f64,
     max_ms: f64,
@@ -63,8 +64,8 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, (filter, order): (Filter, PathOrder)| async move {
         monitor.own_tally(filter, order).await
     });
-    calls::serve(monitor, PREVIOUS_TOPIC, |monitor, filter: Filter| async move {
-        monitor.own_tally(filter, PathOrder::Requests).await.tally
+    calls::serve(monitor, PREVIOUS_TOPIC, |monitor, (filter, order): (Filter, PathOrder)| async move {
+        monitor.own_tally(filter, order).await
     });
 }
 
@@ -72,9 +73,10 @@ impl Monitor {
     /// The first `limit` of each kind, over all nodes.
     pub(crate) async fn top(&self, filter: &Filter, order: PathOrder, limit: usize) -> Top {
         let question = (filter, order);
+        let previous_question = (filter, if order == PathOrder::Errors { PathOrder::Requests } else { order });
         let answers = calls::ask_each(&self.store, calls::TIMEOUT, |node, timeout| {
-            let previous = (PREVIOUS_TOPIC, filter);
-            calls::ask_or_previous::<TimedTally, Tally>(&self.store, node, (TOPIC, &question), previous, timeout)
+            let previous = (PREVIOUS_TOPIC, &previous_question);
+            calls::ask_or_previous::<TimedTally, TimedTally>(&self.store, node, (TOPIC, &question), previous, timeout)
         })
         .await;
 
@@ -107,7 +109,7 @@ impl Monitor {
 
     async fn own_tally(&self, filter: Filter, order: PathOrder) -> TimedTally {
         let samples = self.control.request_samples().await;
-        let filter = filter.compile(self.dashboard_rule.clone());
+        let filter = filter.matcher(self.dashboard_rule.clone()).into_request_filter();
         spawn_blocking(move || TimedTally::of(&samples, &filter).shortened(order)).await.unwrap_or_default()
     }
 }
@@ -130,7 +132,7 @@ impl TimedTally {
 
                 let of_class = |class| if request.status / 100 == class { weight } else { 0.0 };
                 let counts = Counts { requests: weight, client_errors: of_class(4), errors: of_class(5) };
-                let path = (request.rule.clone(), request.path());
+                let path = (request.rule.clone(), endpoint::of_path(&request.path()));
                 tally.requests += weight;
                 add(&mut tally.clients, [(subscriber(request.client), counts)]);
                 add(&mut tally.routes, [(request.rule.clone(), counts)]);
@@ -163,17 +165,13 @@ impl TimedTally {
         sum.is_estimated |= tally.is_estimated;
         add(&mut sum.clients, tally.clients);
         add(&mut sum.routes, tally.routes);
-        add(&mut sum.paths, tally.paths);
 
+        // A node of 0.12.0 sends paths with their IDs.
+        let folded = |(rule, path): Path| (rule, endpoint::of_path(&path));
+        add(&mut sum.paths, tally.paths.into_iter().map(|(path, counts)| (folded(path), counts)));
         for (path, own) in times {
-            self.times.entry(path).or_default().add(own);
+            self.times.entry(folded(path)).or_default().add(own);
         }
-    }
-}
-
-impl From<Tally> for TimedTally {
-    fn from(tally: Tally) -> Self {
-        Self { tally, times: HashMap::new() }
     }
 }
 
@@ -196,9 +194,17 @@ fn first_paths(
     limit: usize,
 ) -> Vec<(Path, Counts)> {
     let mut rows: Vec<_> = busiest(paths, usize::MAX).collect();
-    if order == PathOrder::Time {
-        let mean_us = |path: &Path| times.get(path).map(|times| (times.mean_ms() * 1000.0) as u64);
-        rows.sort_by_cached_key(|(path, _)| Reverse(mean_us(path)));
+    match order {
+        PathOrder::Requests => {}
+        PathOrder::Time => {
+            let mean_us = |path: &Path| times.get(path).map(|times| (times.mean_ms() * 1000.0) as u64);
+            rows.sort_by_cached_key(|(path, _)| Reverse(mean_us(path)));
+        }
+        PathOrder::Errors => {
+            rows.sort_by(|(_, a), (_, b)| {
+                b.errors.total_cmp(&a.errors).then(b.client_errors.total_cmp(&a.client_errors))
+            });
+        }
     }
     rows.truncate(limit);
     rows
@@ -254,6 +260,6 @@ mod tests {
     #[test]
     fn messages_match_their_samples() {
         crate::store::topic_samples::check::<(Filter, PathOrder), TimedTally>(TOPIC);
-        crate::store::topic_samples::check::<Filter, Tally>(PREVIOUS_TOPIC);
+        crate::store::topic_samples::check::<(Filter, PathOrder), TimedTally>(PREVIOUS_TOPIC);
     }
 }
