@@ -2,7 +2,7 @@
 
 import re
 
-from harness import NODES, UPSTREAM, button, card, expect_text_only, go, row, run, send, until
+from harness import NODES, UPSTREAM, button, card, expect_text_only, go, row, run, screenshot, send, until
 from playwright.sync_api import expect
 
 (NODE,) = NODES
@@ -243,6 +243,47 @@ def live_requests_and_top_clients_are_shown(page):
     NODE.call("DELETE", "/roo/v1/bans/198.51.100.9")
 
 
+def a_click_on_the_errors_lists_their_requests(page):
+    NODE.route("broken.test:http", "http://127.0.0.1:9")
+    until("the route is served", lambda: NODE.visit("broken.test") in (502, 503))
+    markup = "/cart/<img/src=x/onerror=alert(1)>"
+    send(NODE.http, "GET", markup, None, {"Host": "broken.test", "X-Forwarded-For": "203.0.113.9"})
+
+    go(page, "/routes/broken.test:http")
+    plot = card(page, "Errors").get_by_role("img")
+    plot.click(position={"x": plot.bounding_box()["width"] - 1, "y": 10})
+    expect(page).to_have_url(re.compile(r"#/traffic\?rule=broken.test%3Ahttp&status=5xx&since=20"))
+    page.go_back()
+    plot.press("Enter")
+    found = card(page, "Recorded requests")
+    expect(row(found, markup)).to_contain_text("203.0.113.0/24")
+    screenshot(page, "recorded-requests")
+
+    row(found, markup).get_by_role("button").click()
+    details = page.get_by_role("dialog")
+    expect_text_only(page, details, markup)
+    expect(details).to_contain_text("127.0.0.1:9")
+    screenshot(page, "request-details")
+    request_id = re.search(r"[0-9a-f]{32}", details.inner_text())[0]
+    button(details, "Close").click()
+
+    go(page, "/traffic?status=4xx")
+    page.get_by_role("searchbox", name="Request ID").press_sequentially(request_id)
+    expect(found.locator("tbody tr")).to_have_count(1)
+    size = page.viewport_size
+    page.set_viewport_size({"width": 390, "height": 900})
+    expect(row(found, markup)).to_contain_text(re.compile(r"\d m?s"), use_inner_text=True)
+    page.set_viewport_size(size)
+
+    page.get_by_role("link", name="Live requests").click()
+    expect(found).to_have_count(0)
+    go(page, "/traffic")
+    with page.expect_request(re.compile("/roo/v1/top.*sort=errors")):
+        button(card(page, "Top paths"), "Errors").click()
+    expect(card(page, "Live requests")).to_contain_text("broken.test")
+    screenshot(page, "traffic")
+
+
 def a_cpu_profile_is_drawn_as_a_flame_graph(page):
     go(page, "/profile")
     button(page, "Record").click()
@@ -265,6 +306,7 @@ run(
     a_ban_is_added_explained_and_removed,
     the_doctor_reports,
     live_requests_and_top_clients_are_shown,
+    a_click_on_the_errors_lists_their_requests,
     ten_thousand_routes_are_paged_and_searched,
     the_key_browser_skips_the_keys_of_routes,
     a_heap_profile_is_drawn_as_a_flame_graph,

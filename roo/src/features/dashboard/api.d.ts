@@ -313,13 +313,39 @@ declare namespace Api {
     cause: string | null;
     root_cause: string | null;
     duration_ms: number;
+    first_byte_ms: number | null;
+    waited_for: string | null;
+    wait_ms: number | null;
+    retries: number;
+    sent_bytes: number;
+    cache: string | null;
+    cache_reason: string | null;
+    client_bits: number | null;
+    rule: string | null;
     upstream: string | null;
+    instance: string | null;
     request_id: string;
+  }
+
+  interface AnsweringNodes {
+    missing: { id: string; address: string }[];
   }
 
   interface LiveRequests {
     requests: LiveRequest[];
     dropped: number;
+    started: boolean;
+    next: string | null;
+    left_out: {
+      rule: string | null;
+      status: number | null;
+      cause: string | null;
+      first: string;
+      last: string;
+      count: number;
+    }[];
+    warnings: string[];
+    nodes: AnsweringNodes;
   }
 
   interface RequestCounts {
@@ -334,7 +360,7 @@ declare namespace Api {
     estimated: boolean;
     clients: (RequestCounts & { client: string })[];
     paths: (RequestCounts & { rule: string | null; path: string; mean_ms: number | null; max_ms: number | null })[];
-    nodes: { missing: unknown[] };
+    nodes: AnsweringNodes;
   }
 
   interface Entry {

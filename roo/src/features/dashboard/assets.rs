@@ -39,6 +39,7 @@ assets! {
     "components/host-table.js",
     "components/icons.js",
     "components/overlays.js",
+    "components/requests.js",
     "components/route-copy.js",
     "components/route-editor.js",
     "components/route-table.js",

@@ -2,6 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { bytes, clock, compact, count, counted, day, isFew, latency, NONE, percent } from "../lib/format.js";
+import { href } from "../lib/router.js";
 import { RANGES, useTimeline } from "../lib/timeline.js";
 import { loaded, segmented } from "./basics.js";
 
@@ -86,7 +87,7 @@ export function trafficCharts(rule, changes = []) {
   return loaded(useTimeline(rule, changes), (timeline) => {
     const index = timeline.points.findIndex((point) => point.time === cursor);
     const gaps = gapsIn(timeline.points);
-    const charts = CHARTS.map((chart) => chartView(chart, timeline, gaps, index));
+    const charts = CHARTS.map((chart) => chartView(chart, timeline, gaps, index, rule));
     const { nodes, complete } = timeline.figures;
     const notes = [
       nodes.missing.length > 0 &&
@@ -135,8 +136,14 @@ function moment(time) {
   return `${day(time * 1000)}, ${clock(time * 1000)}`;
 }
 
-/** @param {Chart} chart @param {Timeline} timeline @param {Mark[]} gaps @param {number} index of the cursor, or -1 */
-function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline, gaps, index) {
+/**
+ * @param {Chart} chart
+ * @param {Timeline} timeline
+ * @param {Mark[]} gaps
+ * @param {number} index of the cursor, or -1
+ * @param {string} rule empty for all routes
+ */
+function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline, gaps, index, rule) {
   const { points, summary, period, step, changes, deployments, rollbacks, problems } = timeline;
   const shown = points[index] ?? summary;
   const measure = (/** @type {Line} */ line, /** @type {Point} */ point) => (point.seconds ? line.value(point) : null);
@@ -158,7 +165,8 @@ function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline,
   const tick = (/** @type {number} */ level) => h("span", format(max * level), title === "Requests" && "/s");
   const isCount = title === "Requests" && index < 0 && (step > 60 || isFew(summary.requests, summary.seconds));
   const [value, name] = isCount ? [count(summary.requests), "in total"] : [text(lines[0]), unit];
-  const label = `${title}: ${value} ${name}. The arrow keys move through time.`;
+  const open = title === "Errors" ? () => listErrors(rule, timeline) : undefined;
+  const label = `${title}: ${value} ${name}. The arrow keys move through time.${open ? " Enter lists the errors." : ""}`;
   const time = step > 60 ? moment(shown.time) : clock(shown.time * 1000, true);
   return h(
     "section.card.chart",
@@ -172,7 +180,7 @@ function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline,
     ),
     h(
       "div.plot",
-      { tabindex: 0, role: "img", "aria-label": label, ...cursorHandlers(points, index) },
+      { tabindex: 0, role: "img", "aria-label": label, class: open && "opens", ...cursorHandlers(points, index, open) },
       [1, 0.5].map((level) => h("span.gridline", { style: { bottom: `${level * 100}%` } }, tick(level))),
       h(
         "div",
@@ -200,8 +208,21 @@ function timeAxis(points, step) {
   );
 }
 
-/** @param {Point[]} points @param {number} index the point under the cursor, or -1 */
-function cursorHandlers(points, index) {
+/** Opens the 5xx responses around the cursor, or without one those of the whole chart. @param {string} rule @param {Timeline} timeline */
+function listErrors(rule, { points, step }) {
+  const index = points.findIndex((point) => point.time === cursor);
+  // A point can be narrower than a pixel, so a click includes its neighbours.
+  const reach = Math.floor(points.length / 50);
+  const first = points[Math.max(0, index - reach)];
+  const isUpToNow = index < 0 || index + reach >= points.length - 1;
+  const text = (/** @type {number} */ seconds) => new Date(seconds * 1000).toISOString();
+  const until = isUpToNow ? "" : text(points[index + reach].time + step);
+  cursor = null;
+  location.hash = href("traffic", "", { rule, status: "5xx", since: text(first.time), until });
+}
+
+/** @param {Point[]} points @param {number} index the point under the cursor, or -1 @param {() => void} [open] */
+function cursorHandlers(points, index, open) {
   const last = points.length - 1;
   const moveTo = (/** @type {number} */ to) => {
     cursor = points[Math.max(0, Math.min(last, Math.round(to)))].time;
@@ -216,8 +237,15 @@ function cursorHandlers(points, index) {
   const onkeydown = (/** @type {KeyboardEvent} */ event) => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (step) moveTo(index < 0 ? last : index + step * (event.shiftKey ? 10 : 1));
+    if (event.key === "Enter") open?.();
   };
-  return { onpointermove: point, onpointerdown: point, onpointerleave: clear, onblur: clear, onkeydown };
+  // A finger leaves the chart before its click, which has cleared the cursor.
+  const onclick = (/** @type {PointerEvent & {currentTarget: Element}} */ event) => {
+    if (!open) return;
+    point(event);
+    open();
+  };
+  return { onpointermove: point, onpointerdown: point, onpointerleave: clear, onblur: clear, onkeydown, onclick };
 }
 
 /** A round maximum for an axis. @param {number} value @param {number} base @returns {number} */

@@ -1,20 +1,11 @@
-// Live requests of all nodes, the busiest clients, and the busiest or slowest paths.
+// Live and recorded requests of all nodes, the busiest clients, and the top endpoints.
 
-import {
-  button,
-  card,
-  empty,
-  loaded,
-  notice,
-  pageHeader,
-  searchField,
-  segmented,
-  status,
-} from "../components/basics.js";
-import { table } from "../components/table.js";
+import { button, card, empty, loaded, pageHeader, searchField, segmented } from "../components/basics.js";
+import { clientLink, keyOf, missingNodes, recordGaps, requestTable, timeText } from "../components/requests.js";
+import { paged, table } from "../components/table.js";
 import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { clock, count, counted, milliseconds, NONE, portion } from "../lib/format.js";
+import { count, counted, milliseconds, NONE, portion } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { param, withParams } from "../lib/router.js";
 import { isAdmin } from "../lib/session.js";
@@ -37,14 +28,11 @@ function newTail(filter) {
     /** What is shown while the list is paused. @type {Api.LiveRequest[] | null} */
     paused: null,
     dropped: 0,
+    /** The latest response that had the record's last hour. @type {Api.LiveRequests | undefined} */
+    start: undefined,
     /** The latest response that was added. @type {Api.LiveRequests | undefined} */
     response: undefined,
   };
-}
-
-/** @param {Api.LiveRequest} request */
-function keyOf({ node, time, request_id }) {
-  return `${time} ${node} ${request_id}`;
 }
 
 /** @param {string} filter */
@@ -59,48 +47,101 @@ function useTail(filter) {
     tail.requests = [...all.values()].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, REQUESTS_SHOWN);
     tail.dropped += data.dropped;
     tail.response = data;
+    if (data.started) tail.start = data;
   }
   return resource;
 }
 
 export function trafficPage() {
   const filter = url`rule=${param("rule")}&status=${param("status")}&client=${param("client")}`;
-  const live = useTail(filter + url`&slower_than=${param("slower")}`);
-  const sort = url`sort=${param("sort") || "requests"}`;
-  /** @type {Resource<Api.Top>} */
-  const top = use(`/roo/v1/top?${filter}&${sort}&limit=8`, { every: 3, slot: "top" });
-  const missing = top.data?.nodes.missing.length ?? 0;
+  const lookup = ["id", "since", "until"].filter((name) => param(name).trim());
+  const { header, notices, cards } = lookup.length ? recordView(filter, lookup) : liveView(filter);
   const statuses = segmented("Status", "status", [
     ["", "All"],
     ["4xx", "4xx"],
     ["5xx", "5xx"],
   ]);
-  const order = segmented("Order", "sort", [
-    ["", "Requests"],
-    ["time", "Time"],
-  ]);
-  const durations = segmented("Duration", "slower", [
+  const fields = [
+    searchField("Host or route", "rule"),
+    searchField("Client or network", "client"),
+    searchField("Request ID", "id"),
+  ];
+  return [header, h("div.toolbar", fields, statuses), ...notices, ...cards];
+}
+
+function durationPicker() {
+  return segmented("Duration", "slower", [
     ["", "Any"],
     ["1s", "Over 1 s"],
   ]);
+}
+
+/** @param {string} filter */
+function liveView(filter) {
+  const live = useTail(filter + url`&slower_than=${param("slower")}`);
+  const sort = url`sort=${param("sort") || "requests"}`;
+  /** @type {Resource<Api.Top>} */
+  const top = use(`/roo/v1/top?${filter}&${sort}&limit=8`, { every: 3, slot: "top" });
+  const order = segmented("Order", "sort", [
+    ["", "Requests"],
+    ["errors", "Errors"],
+    ["time", "Time"],
+  ]);
+
   const togglePause = () => Object.assign(tail, { paused: tail.paused ? null : tail.requests });
   const actions = h(
     "div.actions",
     tail.dropped > 0 && h("span.muted", `${count(tail.dropped)} dropped`),
-    durations,
+    durationPicker(),
     button(tail.paused ? "Resume" : "Pause", togglePause),
   );
-  return [
-    pageHeader("Traffic", top.data && summary(top.data)),
-    missing > 0 && notice("warning", `The requests of ${counted(missing, "node")} are missing.`),
-    h("div.toolbar", searchField("Host or route", "rule"), searchField("Client or network", "client"), statuses),
-    h(
-      "div.columns.even.level",
-      card("Top clients", loaded(top, clientTable)),
-      card("Top paths", loaded(top, pathTable), order),
-    ),
-    card("Live requests", loaded(live, requestTable), actions),
+
+  const topCards = [card("Top clients", loaded(top, clientTable)), card("Top paths", loaded(top, pathTable), order)];
+  return {
+    header: pageHeader("Traffic", top.data && summary(top.data)),
+    notices: [top.data && missingNodes(top.data.nodes), tail.start && recordGaps(tail.start)],
+    cards: [h("div.columns.even.level", topCards), card("Live requests", loaded(live, liveTable), actions)],
+  };
+}
+
+function liveTable() {
+  const requests = tail.paused ?? tail.requests;
+  if (requests.length) return requestTable(requests);
+  return empty("Waiting for requests", "Recent failures and new requests appear here.");
+}
+
+/** @param {string} filter @param {string[]} lookup the names of the parameters that search the record */
+function recordView(filter, lookup) {
+  const id = param("id").trim();
+  // An ID names one request, so no other filter may hide it.
+  const period = lookup.map((name) => url`&${name}=${param(name)}`).join("");
+  const query = id ? url`id=${id}` : filter + url`&slower_than=${param("slower")}` + period;
+  /** @type {Resource<Api.LiveRequests>} */
+  const found = use(`/roo/v1/requests?${query}`, { every: 30, slot: "record" });
+
+  const { data } = found;
+  const links = [
+    data?.next && h("a.button", { href: withParams({ since: data.next, page: "" }) }, "Later requests"),
+    h("a.button", { href: withParams({ id: "", since: "", until: "", page: "" }) }, "Live requests"),
   ];
+  const isFoundById = id && data?.requests.length;
+  return {
+    header: pageHeader("Traffic", id ? "Search by request ID, in all routes" : periodText(), links),
+    notices: [data && missingNodes(data.nodes), data && !isFoundById && recordGaps(data)],
+    cards: [card("Recorded requests", loaded(found, recordTable), !id && durationPicker())],
+  };
+}
+
+function periodText() {
+  const since = param("since") ? timeText(param("since")) : "seven days ago";
+  const until = param("until") ? timeText(param("until")) : "now";
+  return `From ${since} to ${until}`;
+}
+
+/** @param {Api.LiveRequests} response */
+function recordTable({ requests }) {
+  if (requests.length) return paged(requests, requestTable);
+  return empty("No request found", "Roo keeps 5xx responses, its own refusals and slow requests for seven days.");
 }
 
 /** @param {Api.Top} top */
@@ -115,11 +156,6 @@ const COUNTS = [
   ["4xx", (row) => portion(row.client_errors, row.requests), "number wide"],
   ["5xx", (row) => portion(row.errors, row.requests), "number wide"],
 ];
-
-/** @param {string} client */
-function clientLink(client) {
-  return h("a.mono", { href: withParams({ client }), title: `Show only ${client}` }, client);
-}
 
 /** @param {Api.Top} top */
 function clientTable({ clients }) {
@@ -136,42 +172,21 @@ function clientTable({ clients }) {
 /** @param {Api.Top} top */
 function pathTable({ paths }) {
   if (!paths.length) return empty("No paths", "No request of the last five minutes matches.");
+  // A phone has space for one count, which is the one that the paths are sorted by.
+  const [requests, clientErrors, errors] = COUNTS;
+  /** @type {typeof COUNTS} */
+  const errorsShown = [[requests[0], requests[1], "number wide"], clientErrors, [errors[0], errors[1], "number"]];
   return table(paths, (row) => `${row.rule} ${row.path}`, [
     [
       "Path",
       ({ path, rule }) => [h("span.mono", { title: path }, path || NONE), h("p.hint", rule ?? "No route")],
       "grow",
     ],
-    ...COUNTS,
+    ...(param("sort") === "errors" ? errorsShown : COUNTS),
     [
       "Time",
       (row) => h("span", { title: `Longest: ${milliseconds(row.max_ms)}` }, milliseconds(row.mean_ms)),
       "number",
     ],
   ]);
-}
-
-function requestTable() {
-  const requests = tail.paused ?? tail.requests;
-  if (!requests.length) return empty("Waiting for requests", "Recent failures and new requests appear here.");
-  const tone = (/** @type {Api.LiveRequest} */ { status, cause }) => {
-    if (status >= 300 && status < 500) return status < 400 ? "ok" : "warning";
-    return cause || status >= 500 ? "error" : "ok";
-  };
-  const target = (/** @type {Api.LiveRequest} */ { method, host, path, request_id }) =>
-    h("span.mono", { title: `${host}${path}\nRequest ID ${request_id}` }, `${method || NONE} ${host}${path}`);
-  return table(requests, keyOf, [
-    ["Time", (row) => h("span.muted", clock(Date.parse(row.time), true))],
-    ["Status", (row) => status(tone(row), String(row.status))],
-    ["Request", (row) => [target(row), h("p.hint.narrow", fullCause(row))], "grow wraps-narrow"],
-    ["Cause", fullCause, "wide"],
-    ["Upstream", (row) => h("span.muted", row.upstream ?? NONE), "limited wider"],
-    ["Client", (row) => clientLink(row.client), "limited wide"],
-    ["Duration", (row) => milliseconds(row.duration_ms), "number wide"],
-  ]);
-}
-
-/** @param {Api.LiveRequest} request */
-function fullCause({ cause, root_cause }) {
-  return root_cause ? `${cause} (${root_cause})` : (cause ?? "");
 }
