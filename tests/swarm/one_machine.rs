@@ -40,6 +40,12 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
 
     let printed = page.output("Check it").await?;
     ensure!(printed.contains(HOST), "{printed}");
+    until("a backup is written by default", async || {
+        let status = node.docker(&["exec", "roo", "roo", "status"]).await?;
+        ensure!(status.contains("ago, every 24h"), "{status}");
+        Ok(())
+    })
+    .await?;
     let token = printed.lines().last().context("no token")?;
     for (header, expected) in [("Accept: */*".to_owned(), "401"), (format!("Authorization: Bearer {token}"), "200")] {
         let curl = format!("curl -sS -o /dev/null -w '%{{http_code}}' -H '{header}' localhost:6299/roo/v1/routes");
@@ -47,10 +53,15 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
         ensure!(status == expected, "the API answers {status}, not {expected}");
     }
 
+    image::build(node, "shop", "FROM shop\nENV VERSION=2\n", &[], &[]).await?;
     let traffic = Traffic::start(vec![(node.address, 443).into()], HOST, Https::trusting(&root)?, Load::Light);
     page.run("Deploy a new version").await?;
     let report = traffic.end().await?;
     ensure!(report.failures.is_empty() && !report.well.is_empty(), "{report}");
+
+    // The second part of the section starts the same image again, which is no deployment.
+    let history = node.docker(&["exec", "roo", "roo", "traffic"]).await?;
+    ensure!(history.matches(" shop@").count() == 2 && !history.contains("rollback"), "{history}");
 
     // The same CA shows that the store was kept.
     page.run("Update Roo").await?;

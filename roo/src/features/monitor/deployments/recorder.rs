@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use roo_docker::{Release, Service, Snapshot, State};
 use roo_kv::{Expect, PutOptions, ReadLevel, Store};
 use serde_json::json;
@@ -20,6 +21,8 @@ use crate::store::lock::Locks;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const RULES_MAX: usize = 10;
+/// Concurrent writes share the syncs of the Raft log, so the services of a large stack are recorded together.
+const WRITES_AT_ONCE: usize = 64;
 
 struct Recorder {
     store: Store,
@@ -79,12 +82,21 @@ impl Recorder {
         }
 
         let is_routed = |service: &&Service| snapshot.tasks_of.contains(&service.name.to_ascii_lowercase());
-        for service in snapshot.services.iter().filter(is_routed) {
-            let Some(release) = &service.release else { continue };
-            if self.recorded.get(&service.name) != Some(release) {
-                self.write(service, release).await?;
-                self.recorded.insert(service.name.clone(), release.clone());
+        let changed: Vec<(&Service, &Release)> = snapshot
+            .services
+            .iter()
+            .filter(is_routed)
+            .filter_map(|service| Some((service, service.release.as_ref()?)))
+            .filter(|(service, release)| self.recorded.get(&service.name) != Some(release))
+            .collect();
+
+        for chunk in changed.chunks(WRITES_AT_ONCE) {
+            let writes: Vec<_> = chunk.iter().map(|(service, release)| self.write(service, release)).collect();
+            let results = join_all(writes).await;
+            for ((service, release), _) in chunk.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+                self.recorded.insert(service.name.clone(), (*release).clone());
             }
+            results.into_iter().collect::<Result<(), _>>()?;
         }
 
         let names: HashSet<&String> = snapshot.services.iter().map(|service| &service.name).collect();
