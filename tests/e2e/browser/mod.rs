@@ -120,6 +120,10 @@ async fn deployments_are_marked_listed_and_compared() -> Result<()> {
 async fn settings_are_changed_on_their_page() -> Result<()> {
     let context = Context::new();
     let upstream = Upstream::saying("hello").await?;
+    let lost = json!({ "dashboard-host": { "value": "roo.localhost", "is_missing": false } });
+    std::fs::create_dir_all(context.path("node"))?;
+    std::fs::write(context.path("node").join("former-settings"), lost.to_string())?;
+
     let node = Start::new(&context, "node").environment("ROO_RESPONSE_TIMEOUT", "45s").spawn().await?;
     node.ready().await?;
     drive("settings.py", &[node], &upstream).await

@@ -42,6 +42,10 @@ def every_row_of_the_table_has_a_field(page):
     button(page, "Discard").click()
 
 
+def a_lost_setting_is_shown(page):
+    expect(card(page, "Needs attention")).to_contain_text("roo config set dashboard-host=roo.localhost")
+
+
 def an_invalid_value_is_refused(page):
     find(page, "header-bytes").fill(HOSTILE)
     apply(page)
@@ -75,6 +79,7 @@ def a_secret_is_removed_and_the_overview_links_here(page):
 
 run(
     every_row_of_the_table_has_a_field,
+    a_lost_setting_is_shown,
     an_invalid_value_is_refused,
     a_change_is_applied_and_its_secret_is_not_shown,
     a_secret_is_removed_and_the_overview_links_here,

@@ -128,3 +128,29 @@ async fn a_node_serves_only_with_the_stored_settings_after_an_absence_and_withou
     assert_eq!(without_quorum.status, 503);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_node_that_is_killed_during_its_handover_does_not_block_the_others() -> Result<()> {
+    let context = Context::new();
+    let mut cluster = Cluster::start(&context, 3, &[]).await?;
+    set(&cluster.nodes[0], &[SMALL_HEADERS, "--no-wait"]).await?;
+
+    let killed = &mut cluster.nodes[2];
+    until("it begins its handover", async || {
+        ensure!(killed.process.output().contains("applying the stored settings"));
+        Ok(())
+    })
+    .await?;
+    killed.process.kill().await?;
+
+    until("the change has ended", async || {
+        let change = cluster.nodes[0].api.get("/roo/v1/settings/changes").await?.json()?[0].take();
+        ensure!(change["state"] == "applied", "{change}");
+        Ok(())
+    })
+    .await?;
+    for node in &cluster.nodes[..2] {
+        ensure!(has_small_headers(node).await?);
+    }
+    Ok(())
+}

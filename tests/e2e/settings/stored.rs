@@ -92,6 +92,7 @@ async fn invalid_values_files_and_programs_are_refused_before_they_are_stored() 
         ("notfy=off", "did you mean notify?"),
         ("notify=", "roo config unset notify"),
         ("notify=<redacted>", "is a placeholder"),
+        ("address-lists=own=http://127.0.0.1:9/list?<redacted>", "is a placeholder"),
         ("acme-dns=desec", "needs DESEC_TOKEN"),
         ("dashboard-read-groups=staff", "need --dashboard-oidc-policy"),
         ("http=:8080", "cannot store http; set --http or ROO_HTTP"),
@@ -122,6 +123,38 @@ async fn invalid_values_files_and_programs_are_refused_before_they_are_stored() 
     let file = context.path("url");
     std::fs::write(&file, "http://127.0.0.1:9")?;
     refused(&node, &["set", &format!("notify=/{}", file.display())]).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_dashboard_does_not_take_the_host_of_a_route() -> Result<()> {
+    let context = Context::new();
+    let upstream = Upstream::saying("here").await?;
+    let node = start(&Start::new(&context, "node")).await?;
+    for origin in ["shop.localhost/api", "*.apps.localhost"] {
+        ok(&node, &["route", "add", origin, &upstream.url()]).await?;
+    }
+
+    let error = refused(&node, &["set", "dashboard-host=Shop.localhost"]).await?;
+    ensure!(error.contains("shop.localhost has a route"), "{error}");
+    set(&node, &["dashboard-host=roo.apps.localhost"]).await?;
+
+    ok(&node, &["route", "rm", "shop.localhost", "--all"]).await?;
+    set(&node, &["dashboard-host=shop.localhost"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn credentials_in_stored_urls_are_not_shown() -> Result<()> {
+    let context = Context::new();
+    let node = start(&Start::new(&context, "node")).await?;
+    let lists = "address-lists=a=http://127.0.0.1:9/a?key=hidden,b=http://127.0.0.1:9/lists@main/b";
+    set(&node, &[lists, "PDNS_API_URL=http://user:hidden@127.0.0.1:9/dns"]).await?;
+
+    let shown = "a=http://127.0.0.1:9/a?<redacted>,b=http://127.0.0.1:9/lists@main/b";
+    assert_eq!(setting(&node, "address-lists").await?["stored"], shown);
+    assert_eq!(setting(&node, "PDNS_API_URL").await?["stored"], "http://<redacted>@127.0.0.1:9/dns");
+    let changes = node.api.get("/roo/v1/settings/changes").await?.json()?;
+    ensure!(changes[0]["set"]["address-lists"] == shown && !changes.to_string().contains("hidden"), "{changes}");
+    Ok(())
 }
 
 #[tokio::test]

@@ -239,7 +239,7 @@ impl Subsystems {
             .mount(bans::api::endpoints(), &bans::api::state(api, context, bans))
             .mount(cache::api::endpoints(), &cache::api::state(api, context))
             .mount(access::api::endpoints(), &access::api::state(api, context, rotation))
-            .mount(settings::api::endpoints(), &settings::api::state(api, stored))
+            .mount(settings::api::endpoints(), &settings::api::state(api, stored, routes))
             .mount(discovery::api::endpoints(), &discovery_api)
             .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat, true))
             .mount(monitor::api::endpoints(), &monitor_api)

@@ -145,7 +145,10 @@ impl Definition {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!("{name}: the value has {} bytes; the limit is {VALUE_BYTES_MAX}", value.len()));
         }
-        if value == REDACTED || is_variable(value) {
+        if value.contains(REDACTED) {
+            return Err(format!("{name}: {} is a placeholder; give the credential itself", quote(REDACTED)));
+        }
+        if is_variable(value) {
             return Err(format!("{name}: {} is a placeholder; give the value itself", quote(value)));
         }
         if matches!(self.storage, Storage::StoredUnless(is_local) if is_local(value)) {

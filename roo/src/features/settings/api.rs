@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::ReadLevel;
 use roo_route::policy::REDACTED;
+use roo_route::{HostName, HostPattern};
 
 use super::StoredSettings;
 use super::model::{
@@ -22,6 +23,7 @@ use crate::api::entry::revision_header;
 use crate::api::methods::get;
 use crate::api::{Api, ApiError, Endpoints, Json, Rights, api_state};
 use crate::config::stored::{CATALOG, Definition};
+use crate::features::routes::RouteCache;
 use crate::input::json;
 use crate::model::{Id, Written};
 use crate::opaque::Opaque;
@@ -32,10 +34,10 @@ const BODY_BYTES_MAX: usize = 128 << 10;
 /// Of a value in the list of changes.
 const LISTED_BYTES_MAX: usize = 200;
 
-api_state!(SettingsApi { running: Arc<Running> });
+api_state!(SettingsApi { running: Arc<Running>, routes: RouteCache });
 
-pub(crate) fn state(api: &Opaque<Api>, settings: &StoredSettings) -> Opaque<SettingsApi> {
-    Opaque::new(SettingsApi { api: api.clone(), running: settings.running.clone() })
+pub(crate) fn state(api: &Opaque<Api>, settings: &StoredSettings, routes: &RouteCache) -> Opaque<SettingsApi> {
+    Opaque::new(SettingsApi { api: api.clone(), running: settings.running.clone(), routes: routes.clone() })
 }
 
 pub(crate) fn endpoints() -> Endpoints<SettingsApi> {
@@ -93,7 +95,10 @@ fn setting(definition: &Definition, record: &Record, nodes: &[Reported]) -> Sett
 }
 
 fn shown(name: &str, value: &str) -> String {
-    if Definition::find(name).is_some_and(|it| !it.is_secret) { value } else { REDACTED }.to_owned()
+    if Definition::find(name).is_none_or(|it| it.is_secret) {
+        return REDACTED.to_owned();
+    }
+    report::without_url_credentials(value)
 }
 
 /// `POST /roo/v1/settings`. It begins the change, and the nodes do the rest.
@@ -124,6 +129,7 @@ async fn change(
             return Ok((HeaderMap::new(), Json(SettingsChanged { written, change: None })));
         }
         warnings.extend(check(&api, &record, &edits).await?);
+        check_dashboard_host(&api.routes, &edits).map_err(bad_setting)?;
 
         let change = new_change(record.last_id() + 1, &rights, &edits, &nodes);
         record.begin(change.clone(), edits);
@@ -174,6 +180,25 @@ async fn check(api: &SettingsApi, record: &Record, edits: &Edits) -> Result<Vec<
     let names: Vec<String> = edits.keys().cloned().collect();
     let checked = spawn_blocking(move || running.check_values(&values, &names)).await;
     checked.unwrap_or_else(|error| Err(error.to_string())).map_err(bad_setting)
+}
+
+/// The dashboard would close the routes of its host on all nodes.
+fn check_dashboard_host(routes: &RouteCache, edits: &Edits) -> Result<(), String> {
+    let host = edits.get("dashboard-host").and_then(|value| value.as_ref()?.parse::<HostName>().ok());
+    let Some(host) = host.map(HostPattern::Exact) else { return Ok(()) };
+    // The node's own flag has closed them already.
+    if routes.state().is_dashboard_host(&host) {
+        return Ok(());
+    }
+
+    let all = routes.follow().borrow().clone();
+    let mut origins = all.iter().flat_map(|all| all.iter()).filter_map(|(_, stored)| stored.served.as_ref());
+    if origins.any(|origin| origin.host == host) {
+        return Err(format!(
+            "dashboard-host: {host} has a route, which the dashboard would close; choose another name, or run `roo route rm {host} --all` first"
+        ));
+    }
+    Ok(())
 }
 
 /// A warning for each edit that some nodes will not follow.

@@ -30,7 +30,7 @@ pub(crate) struct Setting {
     pub(crate) storable: bool,
     /// The values of `acme-dns` that read this variable. Empty for a setting.
     pub(crate) providers: Vec<String>,
-    /// The stored value. A change replaces it when it has been applied.
+    /// The stored value, without the credentials in its URLs. A change replaces it when it has been applied.
     pub(crate) stored: Option<String>,
     /// The nodes whose own flag, variable or file wins over the stored value.
     pub(crate) own: Vec<OwnSetting>,

@@ -100,11 +100,21 @@ fn without_secrets(name: &str, text: &str) -> String {
         return format!("{program} {REDACTED}");
     }
 
+    without_url_credentials(text)
+}
+
+/// Redacts the user, the password and the query of each URL in a list.
+pub(super) fn without_url_credentials(text: &str) -> String {
     let items = text.split(',').map(|item| {
         let Some((scheme, rest)) = item.split_once("://") else { return item.to_owned() };
         let rest = rest.split_once('?').map_or(rest.to_owned(), |(location, _)| format!("{location}?{REDACTED}"));
-        let rest = rest.rsplit_once('@').map_or(rest.clone(), |(_, location)| format!("{REDACTED}@{location}"));
-        format!("{scheme}://{rest}")
+
+        // A path may have an `@` too, as in `/lists@main/tor.txt`.
+        let authority = rest.split('/').next().unwrap_or_default();
+        match authority.rfind('@') {
+            Some(at) => format!("{scheme}://{REDACTED}{}", &rest[at..]),
+            None => format!("{scheme}://{rest}"),
+        }
     });
     items.collect::<Vec<_>>().join(",")
 }

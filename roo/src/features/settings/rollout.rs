@@ -6,7 +6,7 @@
 //! 2. That process records that it is done, and releases the lock. Both are writes, so it is part of the quorum again.
 //! 3. If the handover fails, the node turns the change into a rollback. Nodes that have the new values then hand over again.
 //!
-//! The leader ends the change when no reachable node is left.
+//! The leader ends the change when no reachable node is left. It also releases the lock of a node that has failed during its turn.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +42,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the leader waits for unreachable nodes. A new leader has not heard from all nodes at once.
 const UNREACHABLE_WAIT: Duration = Duration::from_secs(3);
+/// How long it waits for an unreachable node that has the lock. In a handover, a node is unreachable only until its new process
+/// has opened the store.
+const HOLDER_WAIT: Duration = Duration::from_secs(20);
 /// How long it waits for reachable nodes that do not take their turn, for example because their disk is full.
 const IDLE_WAIT: Duration = Duration::from_secs(30);
 
@@ -58,6 +61,8 @@ pub(super) struct Rollout {
     has_checked_predecessor: bool,
     /// The record's revision, and since when the leader has seen no node work on it.
     idle: (Option<Revision>, Instant),
+    /// The lock's lease, and since when the leader has not reached its holder.
+    abandoned: Option<(LeaseId, Instant)>,
 }
 
 /// This node does not try these values again until the next change.
@@ -83,6 +88,7 @@ impl Rollout {
             failure: None,
             has_checked_predecessor: false,
             idle: (None, Instant::now()),
+            abandoned: None,
         }
     }
 
@@ -115,8 +121,10 @@ impl Rollout {
             return Ok(Outcome::Settled);
         }
         if !self.store.status().is_ready() || !self.store.is_current() {
+            self.abandoned = None;
             return Ok(Outcome::Unfinished);
         }
+        self.release_abandoned_lock().await?;
 
         let record = self.load(ReadLevel::Linearizable).await?;
         self.check_predecessor(&record).await?;
@@ -132,6 +140,27 @@ impl Rollout {
             self.finish_if_leader(record).await?;
         }
         Ok(Outcome::Unfinished)
+    }
+
+    /// A node that is killed or frozen during its turn would otherwise block all others for [`LOCK_TTL`].
+    async fn release_abandoned_lock(&mut self) -> Result<(), ReadError> {
+        let status = self.store.status();
+        let is_reachable =
+            |holder: &[u8]| status.members.iter().any(|it| it.reachable && Id::of(it.id).0.as_bytes() == holder);
+        let lock = self.store.get(&keys::lock(LOCK), ReadLevel::Stale).await?;
+        let lock = lock.filter(|lock| status.role == Role::Leader && !is_reachable(&lock.value));
+        let Some(lease) = lock.and_then(|lock| lock.lease) else {
+            self.abandoned = None;
+            return Ok(());
+        };
+
+        let since = self.abandoned.filter(|(known, _)| *known == lease).map_or_else(Instant::now, |(_, since)| since);
+        self.abandoned = Some((lease, since));
+        if since.elapsed() >= HOLDER_WAIT {
+            tracing::warn!("a node has become unreachable during its handover; the others go on without it");
+            self.store.lease_revoke(lease).await?;
+        }
+        Ok(())
     }
 
     fn must_hand_over(&self, record: &Record) -> bool {

@@ -1,6 +1,7 @@
 // The settings that are stored in the cluster, and the progress of a change.
 
 import { button, card, empty, loaded, notice, pageHeader, prose, status } from "../components/basics.js";
+import { findingList, pageOf, useAttention } from "../components/findings.js";
 import { openForm, showToast } from "../components/overlays.js";
 import { SettingsForm } from "../forms/settings.js";
 import { call } from "../lib/api.js";
@@ -33,11 +34,13 @@ export function settingsPage() {
   const last = use("/roo/v1/settings/changes", { every: 1 }).data?.[0];
   const isBusy = last?.state === "applying" || last?.state === "rolling-back";
   if (last && last.id === awaited && !isBusy) conclude(last);
+  const findings = useAttention().data?.findings.filter((finding) => pageOf(finding)?.section === "settings");
 
   return [
     pageHeader("Settings", "Stored in the cluster. The nodes take a change one at a time, and no request fails."),
     isBusy && progress(last),
     last?.state === "failed" && notice("error", prose(`The last change was taken back: ${last.error}`)),
+    findings?.length ? card("Needs attention", findingList(findings)) : null,
     loaded(table, (data) => form.view(data)),
     form.edits.size > 0 && !isBusy && table.data && editBar(table.data.settings),
   ];
