@@ -1,7 +1,9 @@
-//! Reading a certificate that somebody brings: whatever the order of its chain, the form of its key, and the program that has
-//! saved it.
+//! Reading a certificate that somebody brings: whatever the order of its chain and the form of its key.
+//!
+//! The caller has repaired what editors and shells do to PEM, and has reported a truncated block.
 
 use jiff::Timestamp;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::certificate::X509Certificate;
@@ -33,12 +35,6 @@ pub enum ImportError {
     NoLeaf {
         /// How many certificates there are.
         count: usize,
-    },
-    /// A PEM block is truncated.
-    #[error("PEM block {number} has no END line: the text is truncated; copy the whole block")]
-    Truncated {
-        /// The position of the block, from 1.
-        number: usize,
     },
     /// The key is an RSA key of a size that cannot sign handshakes.
     #[error(
@@ -72,18 +68,20 @@ impl Certificate {
     /// # Errors
     /// [`ImportError::Expired`] and [`ImportError::NoNames`] only after everything else was found right.
     pub fn import(chain: &str, key: &str) -> Result<Self, ImportError> {
-        let pems: Vec<String> =
-            blocks(chain)?.into_iter().filter(|block| block.label == "CERTIFICATE").map(|block| block.pem).collect();
+        let blocks = pem::parse_many(chain).map_err(|error| CertificateError::Chain { reason: error.to_string() })?;
+        let pems: Vec<String> = blocks.iter().filter(|it| it.tag() == "CERTIFICATE").map(with_unix_line_ends).collect();
         if pems.is_empty() {
             return Err(ImportError::NoCertificate);
         }
-        let key =
-            blocks(key)?.into_iter().find(|block| block.label.ends_with("PRIVATE KEY")).ok_or(ImportError::NoKey)?;
+
+        let blocks = pem::parse_many(key).map_err(|_| CertificateError::Key)?;
+        let key = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY")).ok_or(ImportError::NoKey)?;
         // The older form says so in a header before the key.
-        if key.label.starts_with("ENCRYPTED") || key.pem.contains(",ENCRYPTED") {
+        if key.tag().starts_with("ENCRYPTED") || key.headers().get("DEK-Info").is_some() {
             return Err(ImportError::Password);
         }
-        let key_pem = key.pem;
+        let key_pem = with_unix_line_ends(key);
+
         let mut read = Vec::new();
         for pem in &pems {
             read.push(Certificate::from_pem(pem.clone(), key_pem.clone(), IMPORTED));
@@ -116,23 +114,9 @@ impl Certificate {
     }
 }
 
-/// A part of a PEM text.
-struct Block {
-    label: String,
-    pem: String,
-}
-
-/// The parts of a PEM text, each with fresh line ends.
-fn blocks(text: &str) -> Result<Vec<Block>, ImportError> {
-    let block = |part: &str| {
-        let (label, rest) = part.split_once("-----")?;
-        let (body, _) = rest.split_once(&format!("-----END {label}-----"))?;
-        let lines: Vec<&str> = body.split_whitespace().collect();
-        let pem = format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"));
-        Some(Block { label: label.to_owned(), pem })
-    };
-    let parts = text.split("-----BEGIN ").enumerate().skip(1);
-    parts.map(|(number, part)| block(part).ok_or(ImportError::Truncated { number })).collect()
+/// The form in which certificates and keys are stored.
+fn with_unix_line_ends(block: &Pem) -> String {
+    pem::encode_config(block, EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
 /// The size of the certificate's key, if that is an RSA key too small or too large to sign with.
@@ -255,8 +239,6 @@ mod tests {
             assert!(matches!(fault(&good.leaf, locked), ImportError::Password));
         }
         assert!(matches!(fault(&nameless.leaf, &nameless.key.serialize_pem()), ImportError::NoNames));
-        let cut = format!("{}{}", good.leaf, &good.intermediate[..good.intermediate.len() - 30]);
-        assert!(matches!(fault(&cut, &key), ImportError::Truncated { number: 2 }));
         let broken = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
         assert!(matches!(fault(&good.leaf, broken), ImportError::Certificate(CertificateError::Key)));
         let certificate = Certificate::import(&good.leaf, &key).unwrap();

@@ -16,7 +16,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 use crate::cert::keys::{self, KeyKind, Keys};
-use crate::cert::{Certificate, CertificateError, hex, time_of};
+use crate::cert::{Certificate, CertificateError, time_of};
 use crate::directories::INTERNAL;
 use crate::storage::record::{self, RecordError};
 use crate::storage::{Item, Vault, VaultError, timestamp};
@@ -271,7 +271,7 @@ fn ca_certificate(pem: &str) -> Result<CaCertificate, InternalError> {
         subject: certificate.subject().to_string(),
         not_before: time_of(certificate.validity().not_before)?,
         not_after: time_of(certificate.validity().not_after)?,
-        serial: hex(certificate.raw_serial()),
+        serial: hex::encode(certificate.raw_serial()),
     })
 }
 

@@ -139,7 +139,7 @@ impl Certificate {
             issuer: leaf.issuer().to_string(),
             not_before: time_of(leaf.validity().not_before)?,
             not_after: time_of(leaf.validity().not_after)?,
-            serial: hex(leaf.raw_serial()),
+            serial: hex::encode(leaf.raw_serial()),
             chain_pem,
             key_pem,
             managed: Managed::default(),
@@ -316,10 +316,6 @@ fn address(octets: &[u8]) -> Option<String> {
 
 fn time_of(time: x509_parser::time::ASN1Time) -> Result<Timestamp, CertificateError> {
     Timestamp::from_second(time.timestamp()).map_err(|error| CertificateError::Leaf { reason: error.to_string() })
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -89,18 +89,15 @@ impl<const N: usize> Hex<N> {
 
 impl<const N: usize> Serialize for Hex<N> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let digits = self.0.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        serializer.serialize_str(&digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect::<String>())
+        serializer.serialize_str(&hex::encode(self.0))
     }
 }
 
 impl<'de, const N: usize> Deserialize<'de> for Hex<N> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let byte = |index: usize| u8::from_str_radix(text.get(2 * index..2 * index + 2)?, 16).ok();
-        let bytes = (0..N).map(byte).collect::<Option<Vec<u8>>>().filter(|_| text.len() == 2 * N);
-        bytes
-            .map(|bytes| Self::of(&bytes))
-            .ok_or_else(|| de::Error::custom(format_args!("expected {N} bytes in hexadecimal")))
+        let mut bytes = [0; N];
+        hex::decode_to_slice(String::deserialize(deserializer)?, &mut bytes)
+            .map_err(|_| de::Error::custom(format_args!("expected {N} bytes in hexadecimal")))?;
+        Ok(Self(bytes))
     }
 }

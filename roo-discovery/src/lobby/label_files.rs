@@ -3,9 +3,10 @@
 //! Everything here blocks on the file system.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use roo_util::UnfinishedFile;
 
 use crate::host::is_invalid_service;
 use crate::{Label, Labels};
@@ -162,14 +163,9 @@ fn lines(text: &str) -> impl Iterator<Item = Result<Label, String>> {
 
 /// Replaces the file atomically.
 fn write(path: &Path, labels: &[Label]) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::create_dir_all(directory)?;
-    let temporary = directory.join(format!(".{}.new", path.file_name().unwrap_or_default().display()));
-    let mut file = File::create(&temporary)?;
-    file.write_all(labels.iter().flat_map(|label| [label.as_str(), "\n"]).collect::<String>().as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    File::open(directory)?.sync_all()
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let text: String = labels.iter().flat_map(|label| [label.as_str(), "\n"]).collect();
+    UnfinishedFile::write_whole(path, 0o666, text.as_bytes())
 }
 
 #[cfg(test)]

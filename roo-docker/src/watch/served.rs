@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tokio::io::AsyncWriteExt;
+use roo_util::UnfinishedFile;
 
 use crate::engine::model::container::Listed;
 use crate::labels::guards;
@@ -59,10 +59,7 @@ fn will_protect(container: &Listed) -> bool {
 }
 
 async fn write(path: &Path, ids: &BTreeSet<String>) -> io::Result<()> {
-    let (text, temporary) = (ids.iter().flat_map(|id| [id, "\n"]).collect::<String>(), path.with_extension("new"));
-    let mut file = tokio::fs::File::create(&temporary).await?;
-    file.write_all(text.as_bytes()).await?;
-    file.flush().await?;
-    file.sync_all().await?;
-    tokio::fs::rename(&temporary, path).await
+    let text: String = ids.iter().flat_map(|id| [id, "\n"]).collect();
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || UnfinishedFile::write_whole(&path, 0o666, text.as_bytes())).await?
 }

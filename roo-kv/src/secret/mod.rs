@@ -4,13 +4,11 @@ pub(crate) mod keyring;
 pub(crate) mod renewal;
 pub(crate) mod seal;
 
-use std::fmt;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::{fmt, fs, io};
 
 use aws_lc_rs::hkdf;
+use roo_util::UnfinishedFile;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -54,11 +52,7 @@ impl Secret {
     pub fn generate() -> Result<Self, SecretError> {
         let mut random = Zeroizing::new([0_u8; 32]);
         aws_lc_rs::rand::fill(random.as_mut()).map_err(|_| SecretError::Random)?;
-        let mut text = Zeroizing::new(Vec::with_capacity(64));
-        for byte in random.iter() {
-            text.extend_from_slice(format!("{byte:02x}").as_bytes());
-        }
-        Ok(Self(text))
+        Ok(Self(Zeroizing::new(hex::encode(random.as_slice()).into_bytes())))
     }
 
     /// Reads the secret from a file, or makes one and keeps it there, readable by its owner alone.
@@ -81,15 +75,8 @@ impl Secret {
     }
 
     fn write_new(&self, path: &Path) -> io::Result<()> {
-        let parent = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        fs::create_dir_all(parent)?;
-        let temporary = path.with_extension("new");
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(&self.0)?;
-        file.write_all(b"\n")?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        fs::File::open(parent)?.sync_all()
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        UnfinishedFile::write_whole(path, 0o600, &Zeroizing::new([&self.0[..], b"\n"].concat()))
     }
 
     /// The admin API's bearer token that follows from this secret: 43 URL-safe characters.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use roo_util::Backoff;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Instant;
 
@@ -26,8 +27,7 @@ const BATCH_BYTES_TARGET: usize = 8 << 20;
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
 
 /// Between attempts to write to a full disk.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const RETRY: Backoff = Backoff { first: Duration::from_millis(50), factor: 2, longest: Duration::from_secs(1) };
 
 /// A disk that takes longer is slow: nobody but the log's own thread waits for it.
 const SWIFT: Duration = Duration::from_millis(2);
@@ -171,8 +171,8 @@ pub(super) struct Writer {
     is_marked: bool,
     /// An attempt has left bytes behind the end.
     is_unclean: bool,
-    /// The pause after the last attempt, while there is no room.
-    pause: Option<Duration>,
+    /// How many attempts in a row have found the disk full.
+    full_attempts: u32,
     failure: Option<String>,
     pub(super) has_ended: bool,
 }
@@ -180,10 +180,23 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path, options: Options, shared: Arc<Shared>, tail: Tail) -> Self {
         let dir = dir.to_owned();
-        let (buffer, pause, failure) = (Vec::new(), None, None);
+        let (buffer, full_attempts, failure) = (Vec::new(), 0, None);
         let (is_marked, is_unclean, has_ended) = (true, false, false);
         let batch = Batch::default();
-        Self { batch, disk, dir, options, shared, tail, buffer, is_marked, is_unclean, pause, failure, has_ended }
+        Self {
+            batch,
+            disk,
+            dir,
+            options,
+            shared,
+            tail,
+            buffer,
+            is_marked,
+            is_unclean,
+            full_attempts,
+            failure,
+            has_ended,
+        }
     }
 
     /// Writes the job, which comes after all that it was given before. See [`carry_out`](Self::carry_out).
@@ -243,16 +256,16 @@ impl Writer {
     }
 
     fn pause_after(&mut self, error: &io::Error) -> Duration {
-        let pause = self.pause.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX));
-        if self.pause.replace(pause).is_none() {
+        self.full_attempts = self.full_attempts.saturating_add(1);
+        if self.full_attempts == 1 {
             tracing::error!(dir = %self.dir.display(), %error, "the disk is full; writes wait for free space");
         }
         self.shared.is_full.store(true, Ordering::Release);
-        pause
+        RETRY.delay(self.full_attempts, 0.0)
     }
 
     fn has_room(&mut self) {
-        if self.pause.take().is_some() {
+        if std::mem::take(&mut self.full_attempts) > 0 {
             self.shared.is_full.store(false, Ordering::Release);
             tracing::info!(dir = %self.dir.display(), "the disk has free space again");
         }
@@ -351,7 +364,7 @@ impl Writer {
         let frame_bytes = self.buffer.len();
         let frame_end = segment.end + frame_bytes as u64;
         // While there is no room, only what is needed: that may fit.
-        if frame_end > segment.length && self.pause.is_none() {
+        if frame_end > segment.length && self.full_attempts == 0 {
             let end = frame_end.next_multiple_of(self.options.fill_bytes);
             let end = end.min(self.options.segment_bytes).max(frame_end);
             self.buffer.resize(usize::try_from(end - segment.end).map_err(|e| Fault::Fatal(io::Error::other(e)))?, 0);
@@ -404,7 +417,7 @@ impl Writer {
     /// Says in the log that all of it is whole, so that no damage to the last frame is taken for a torn end.
     fn end(&mut self) {
         self.shared.watermark.sync();
-        if self.is_marked || self.failure.is_some() || self.pause.is_some() {
+        if self.is_marked || self.failure.is_some() || self.full_attempts > 0 {
             return;
         }
         let committed = self.shared.index().state().committed.map(Record::Committed);

@@ -1,6 +1,5 @@
 //! Published sites, as the proxy holds them in memory.
 
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -113,10 +112,6 @@ impl Content {
 /// A strong entity tag: the start of the SHA-256 of `identifier`.
 pub(crate) fn entity_tag(identifier: &[u8]) -> HeaderValue {
     let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, identifier);
-    let mut tag = String::from('"');
-    for byte in &digest.as_ref()[..TAG_BYTES] {
-        // Writing to a string cannot fail.
-        let _ = write!(tag, "{byte:02x}");
-    }
-    HeaderValue::try_from(tag + "\"").expect("hexadecimal digits in quotes are a header value")
+    let tag = format!("\"{}\"", hex::encode(&digest.as_ref()[..TAG_BYTES]));
+    HeaderValue::try_from(tag).expect("hexadecimal digits in quotes are a header value")
 }

@@ -99,11 +99,7 @@ fn compare(message: &impl Serialize, expected: &Value) -> Result<(), String> {
 
 /// In postcard, as hexadecimal text.
 fn encode(message: &impl Serialize) -> Result<String, String> {
-    let mut text = String::new();
-    for byte in postcard::to_vec(message).map_err(|error| error.to_string())? {
-        let _ = write!(text, "{byte:02x}");
-    }
-    Ok(text)
+    postcard::to_vec(message).map(hex::encode).map_err(|error| error.to_string())
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

@@ -15,7 +15,7 @@ async fn a_backup_goes_through_stdout_and_stdin() -> Result<()> {
     let to_file = old.roo("backup store.backup").await?.expect(0, &["keep the cluster secret"])?.text();
     ensure!(to_file.lines().count() == 1 && to_file.contains("is in store.backup"), "{to_file}");
     old.roo("backup node").await?.expect(1, &["is a directory"])?;
-    ensure!(!old.context.path("node.unfinished").exists());
+    ensure!(!old.context.path(".node.unfinished").exists());
     Ok(())
 }
 

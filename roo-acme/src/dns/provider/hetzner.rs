@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use dns_update::http::{HttpClient, HttpClientBuilder};
 use dns_update::{Error, Result};
+use roo_util::Backoff;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -19,8 +20,7 @@ const ENDPOINT: &str = "https://api.hetzner.cloud/v1";
 const RETRIES: u32 = 3;
 const ACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two polls doubles. A project may send 3,600 requests an hour.
-const POLL_MIN: Duration = Duration::from_millis(250);
-const POLL_MAX: Duration = Duration::from_secs(4);
+const POLL: Backoff = Backoff { first: Duration::from_millis(250), factor: 2, longest: Duration::from_secs(4) };
 
 pub(super) struct Hetzner {
     client: HttpClient,
@@ -82,10 +82,11 @@ impl Hetzner {
     /// Starts an action and waits for its end.
     async fn run(&self, url: String, body: Value) -> Result<()> {
         let Response { mut action } = self.client.post(url).with_body(body)?.send_with_retry(RETRIES).await?;
-        let (deadline, mut pause) = (Instant::now() + ACTION_TIMEOUT, POLL_MIN);
+        let deadline = Instant::now() + ACTION_TIMEOUT;
+        let mut polls = 0;
         while action.status == "running" && Instant::now() < deadline {
-            sleep(pause).await;
-            pause = (pause * 2).min(POLL_MAX);
+            polls += 1;
+            sleep(POLL.delay(polls, 0.0)).await;
             let poll = self.client.get(format!("{ENDPOINT}/actions/{}", action.id));
             action = poll.send_with_retry::<Response>(RETRIES).await?.action;
         }

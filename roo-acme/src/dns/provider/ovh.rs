@@ -16,7 +16,6 @@ use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::{Change, relative_name};
-use crate::cert::hex;
 use crate::dns::DnsRecord;
 use crate::dns::addresses::Listing;
 
@@ -125,7 +124,7 @@ impl Ovh {
     async fn send(&self, method: Method, path: &str, body: String) -> Result<String> {
         let (url, time) = (format!("{}/domain/zone/{path}", self.endpoint), Timestamp::now().as_second());
         let signed = format!("{}+{}+{method}+{url}+{body}+{time}", self.application_secret, self.consumer_key);
-        let signature = hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, signed.as_bytes()).as_ref());
+        let signature = hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, signed.as_bytes()));
         let request = self.client.request(method, url).set_header("x-ovh-timestamp", time.to_string());
         let request = request.set_header("x-ovh-signature", format!("$1${signature}"));
         let request = if body.is_empty() { request } else { request.with_raw_body(body) };

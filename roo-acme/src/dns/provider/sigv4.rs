@@ -3,8 +3,6 @@
 use aws_lc_rs::{digest, hmac};
 use jiff::Timestamp;
 
-use crate::cert::hex;
-
 /// Route 53 is a global service. It accepts signatures for this region only, whatever `AWS_REGION` says.
 const REGION: &str = "us-east-1";
 
@@ -39,7 +37,7 @@ impl AwsKeys {
         let to_sign = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(&canonical));
         let secret = format!("AWS4{}", self.secret).into_bytes();
         let key = scope.split('/').fold(secret, |key, part| hmac_sha256(&key, part));
-        let signature = hex(&hmac_sha256(&key, &to_sign));
+        let signature = hex::encode(hmac_sha256(&key, &to_sign));
 
         let id = &self.id;
         let value = format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}");
@@ -49,7 +47,7 @@ impl AwsKeys {
 }
 
 fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
+    hex::encode(digest::digest(&digest::SHA256, text.as_bytes()))
 }
 
 fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {

@@ -31,8 +31,7 @@ pub fn decoding_key(text: &str) -> Result<DecodingKey, &'static str> {
 fn is_encoded_key(text: &str) -> bool {
     let bare: String = text.replace("\\n", "").chars().filter(|c| !c.is_whitespace() && !"=\"'".contains(*c)).collect();
     let base64 = STANDARD_NO_PAD.decode(bare.replace('-', "+").replace('_', "/")).unwrap_or_default();
-    let byte = |at: usize| u8::from_str_radix(bare.get(at..at + 2)?, 16).ok();
-    let hex: Vec<u8> = (0..bare.len()).step_by(2).map_while(byte).collect();
+    let hex = hex::decode(&bare).unwrap_or_default();
     let is_text_key = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
         text.contains("-----BEGIN") || text.contains("\"kty\"")

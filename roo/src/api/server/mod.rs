@@ -18,6 +18,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use roo_util::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
@@ -42,9 +43,8 @@ const PING_EVERY: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// What a connection of HTTP/2 begins with; no method of HTTP/1.1 does.
 const PREFACE: &[u8; 4] = b"PRI ";
-/// Between the first looks at a connection that began with less; twice as long each time, up to a second.
-const PEEK_PAUSE: Duration = Duration::from_millis(10);
-const PEEK_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Between the looks at a connection that has sent only a part of the preface.
+const PEEK_PAUSE: Backoff = Backoff { first: Duration::from_millis(10), factor: 2, longest: Duration::from_secs(1) };
 /// After `accept` has failed, usually because there are too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -189,7 +189,8 @@ impl Server {
 
 /// Whether a connection begins as HTTP/2 with prior knowledge does (RFC 9113, section 3.4). Takes nothing from it.
 async fn speaks_http2(stream: &TcpStream) -> std::io::Result<bool> {
-    let (mut start, mut pause) = ([0; PREFACE.len()], PEEK_PAUSE);
+    let mut start = [0; PREFACE.len()];
+    let mut looks = 0;
     loop {
         let read = stream.peek(&mut start).await?;
         if read == 0 {
@@ -199,8 +200,8 @@ async fn speaks_http2(stream: &TcpStream) -> std::io::Result<bool> {
             return Ok(start == *PREFACE);
         }
         // The rest is on its way, or never comes: then the caller loses patience.
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PEEK_PAUSE_MAX);
+        looks += 1;
+        tokio::time::sleep(PEEK_PAUSE.delay(looks, 0.0)).await;
     }
 }
 

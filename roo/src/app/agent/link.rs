@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use roo_discovery::registry::{Cause, Link, Outgoing, Registry};
 use roo_discovery::{HostRecord, Record, RecordId};
 use roo_proxy::Control;
+use roo_util::Backoff;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_tungstenite::tungstenite::{Error, Message};
@@ -28,9 +29,8 @@ const PING_INTERVAL_MAX: Duration = Duration::from_secs(3);
 const SILENCE_MIN: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause after all nodes were tried. It doubles, and is jittered.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(3);
+/// The pause after all nodes were tried.
+const RETRY: Backoff = Backoff { first: Duration::from_millis(100), factor: 2, longest: Duration::from_secs(3) };
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 const GOODBYE_PAUSE: Duration = Duration::from_millis(5);
 const WRITES_PER_FLUSH: usize = 128;
@@ -44,7 +44,7 @@ pub(super) async fn run(
     shutdown: CancellationToken,
 ) {
     fastrand::shuffle(&mut join.nodes);
-    let mut pause = RETRY_MIN;
+    let mut rounds: u32 = 0;
     let mut reported = BTreeMap::new();
 
     loop {
@@ -73,13 +73,13 @@ pub(super) async fn run(
             }
 
             tracing::warn!(node = name, error, "lost the connection to the cluster; answering from the cache");
-            if connected_at.elapsed() > RETRY_MAX {
-                pause = RETRY_MIN;
+            if connected_at.elapsed() > RETRY.longest {
+                rounds = 0;
             }
         }
 
-        shutdown.run_until_cancelled(sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0))).await;
-        pause = (pause * 2).min(RETRY_MAX);
+        rounds = rounds.saturating_add(1);
+        shutdown.run_until_cancelled(sleep(RETRY.delay(rounds, fastrand::f64()))).await;
     }
 }
 

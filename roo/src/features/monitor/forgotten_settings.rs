@@ -84,9 +84,7 @@ fn update_file(path: &Path, running: &Running) -> (FormerSettings, FormerSetting
 }
 
 fn write(path: &Path, settings: &FormerSettings) -> io::Result<()> {
-    let unfinished = path.with_added_extension("unfinished");
-    std::fs::write(&unfinished, serde_json::to_vec(settings)?)?;
-    std::fs::rename(unfinished, path)
+    roo_util::UnfinishedFile::write_whole(path, 0o600, &serde_json::to_vec(settings)?)
 }
 
 fn updated(before: &FormerSettings, own: &BTreeMap<&str, &str>, stored: &Values) -> FormerSettings {

@@ -20,7 +20,7 @@ pub(crate) const IDENTITY: &str = "identity";
 const CODINGS: [&str; 4] = [IDENTITY, "br", "gzip", "zstd"];
 
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest(&SHA256, bytes))
 }
 
 pub(super) fn is_hash(text: &str) -> bool {

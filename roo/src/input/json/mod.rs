@@ -38,8 +38,7 @@ pub(crate) fn parse_large<T: DeserializeOwned>(bytes: &[u8], values_max: usize) 
 
 /// YAML with the same lines, if `text` is a JSON object or array, perhaps with comments and trailing commas.
 pub(crate) fn as_yaml(text: &str) -> Option<String> {
-    let first = Tokens::new(text).find(|token| !matches!(token.kind, Kind::Comment))?;
-    let plain = matches!(first.kind, Kind::Open).then(|| without_comments(text))?;
+    let plain = without_comments(text).ok().filter(|plain| plain.trim_start().starts_with(['{', '[']))?;
     serde_json::from_str::<serde::de::IgnoredAny>(&plain).ok()?;
     let mut yaml = String::with_capacity(plain.len());
     let mut end = 0;
@@ -64,7 +63,7 @@ pub(crate) fn parse_with_comments<T: DeserializeOwned>(bytes: &[u8]) -> Result<T
 
 /// As [`parse_with_comments`], with up to `values_max` keys and values.
 pub(crate) fn parse_large_with_comments<T: DeserializeOwned>(bytes: &[u8], values_max: usize) -> Result<T, JsonError> {
-    let text = without_comments(&decode(bytes)?);
+    let text = without_comments(&decode(bytes)?)?;
     let parsed = parse_text(&text, values_max)?;
     refuse_repeated_keys(&text)?;
     Ok(parsed)
@@ -121,7 +120,7 @@ fn check_limits(text: &str, values_max: usize) -> Result<(), JsonError> {
             Kind::Open => (depth, values) = (depth + 1, values + 1),
             Kind::Close => depth = depth.saturating_sub(1),
             Kind::String | Kind::Word => values += 1,
-            Kind::Comma | Kind::Colon | Kind::Comment => {}
+            Kind::Comma | Kind::Colon => {}
         }
         if depth > DEPTH_MAX {
             let place = position(text, token.span.start);
@@ -137,22 +136,17 @@ fn check_limits(text: &str, values_max: usize) -> Result<(), JsonError> {
 }
 
 /// Replaces comments and trailing commas with spaces, so that errors keep their line and column.
-fn without_comments(text: &str) -> String {
+fn without_comments(text: &str) -> Result<String, JsonError> {
     let mut plain = text.to_owned();
-    let mut blank = |span: std::ops::Range<usize>| {
-        let spaces: String = text[span.clone()].bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect();
-        plain.replace_range(span, &spaces);
-    };
-    let mut comma = None;
-    for token in Tokens::new(text) {
-        match token.kind {
-            Kind::Comment => blank(token.span),
-            Kind::Comma => comma = Some(token.span),
-            Kind::Close => comma.take().into_iter().for_each(&mut blank),
-            _ => comma = None,
-        }
+    if json_strip_comments::strip(&mut plain).is_err() {
+        // The slash is the last byte that was replaced.
+        let slash = text.bytes().zip(plain.bytes()).rposition(|(before, after)| before != after).unwrap_or_default();
+        return Err(JsonError(format!(
+            "invalid JSON: a `/` outside quotes must start a comment ({})",
+            position(text, slash)
+        )));
     }
-    plain
+    Ok(plain)
 }
 
 /// `text` must be valid JSON.
@@ -275,6 +269,13 @@ mod tests {
     fn configuration_may_have_comments_and_trailing_commas() {
         let text = "# é\n{\n // one\n \"a\": \"http://x/*#\", /* two\n */ \"b\": [1, 2, ], // three\n}";
         assert_eq!(parse_with_comments(text.as_bytes()), Ok(json!({ "a": "http://x/*#", "b": [1, 2] })));
+
+        for (text, place) in [("{ /* é\n */ \"a\": ? }", "(line 2, "), ("// one\n{\"a\": /b}", "(line 2, column 7)")] {
+            assert!(
+                parse_with_comments::<Value>(text.as_bytes()).is_err_and(|error| error.0.contains(place)),
+                "{text}"
+            );
+        }
     }
 
     #[test]

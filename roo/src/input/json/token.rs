@@ -1,4 +1,4 @@
-//! A JSON tokenizer that allocates nothing and accepts any text, for the limits, repeated keys and comments.
+//! A JSON tokenizer that allocates nothing and accepts any text, for the limits and for repeated keys.
 
 use std::ops::Range;
 
@@ -11,7 +11,6 @@ pub(super) enum Kind {
     Colon,
     /// With its quotes.
     String,
-    Comment,
     /// A number, `true`, `false`, `null`, or anything invalid.
     Word,
 }
@@ -46,11 +45,6 @@ impl Iterator for Tokens<'_> {
             [b',', ..] => (Kind::Comma, 1),
             [b':', ..] => (Kind::Colon, 1),
             [b'"', ..] => (Kind::String, string_length(rest)),
-            [b'#', ..] | [b'/', b'/', ..] => (Kind::Comment, until(|byte| *byte == b'\n')),
-            [b'/', b'*', inside @ ..] => match inside.windows(2).position(|pair| pair == b"*/") {
-                Some(end) => (Kind::Comment, end + 4),
-                None => (Kind::Word, rest.len()),
-            },
             _ => (Kind::Word, until(|byte| byte.is_ascii_whitespace() || b"{}[],:\"".contains(byte))),
         };
         let start = self.bytes.len() - rest.len();

@@ -2,20 +2,20 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use crc32fast::Hasher;
 use jiff::Timestamp;
 use roo_kv::{ClusterId, NodeId, Secret};
+use roo_util::UnfinishedFile;
 use rustix::fs::{Advice, fadvise};
 
 use super::secret_file;
 use crate::store::{disk_reserve, free_bytes};
 
 const EXTENSION: &str = ".backup";
-const UNFINISHED: &str = ".unfinished";
 /// Subvolumes and overlays share a disk under different device numbers. Their free space differs by less than this.
 const SAME_DISK_BYTES: u64 = 4 << 20;
 
@@ -42,7 +42,7 @@ impl Files {
     /// Creates the directory and removes unfinished files. Fails if a backup would take space that the store needs.
     pub(super) fn prepare(&self, data_dir: &Path, state_bytes: usize) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-        for name in self.names()?.iter().filter(|name| name.ends_with(UNFINISHED)) {
+        for name in self.names()?.iter().filter(|name| name.ends_with(UnfinishedFile::SUFFIX)) {
             fs::remove_file(self.directory.join(name))?;
         }
         let (free, needed) = (free_bytes(data_dir)?, disk_reserve(state_bytes) + state_bytes as u64);
@@ -63,17 +63,14 @@ impl Files {
         secret: Option<&Secret>,
         chunks: impl Iterator<Item = io::Result<Bytes>>,
     ) -> io::Result<PathBuf> {
-        let unfinished = self.directory.join(format!("{}{:016x}{UNFINISHED}", self.prefix, fastrand::u64(..)));
         let path = self.path(time);
-        write_verified(&unfinished, chunks)
-            .and_then(|()| secret.map_or(Ok(()), |secret| secret_file::write(&path, secret)))
-            .and_then(|()| fs::rename(&unfinished, &path))
-            .inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
-        match File::open(&self.directory)?.sync_all() {
-            // Some network file systems cannot sync a directory.
-            Err(error) if error.kind() != io::ErrorKind::InvalidInput => Err(error),
-            _ => Ok(path),
+        let mut unfinished = UnfinishedFile::create(&path, 0o600)?;
+        write_verified(&mut unfinished, chunks)?;
+        if let Some(secret) = secret {
+            secret_file::write(&path, secret)?;
         }
+        unfinished.finish()?;
+        Ok(path)
     }
 
     /// Removes all but the last `keep` backups, with their secrets.
@@ -96,14 +93,16 @@ impl Files {
     fn names(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
-            names.extend(entry?.file_name().into_string().ok().filter(|name| name.starts_with(&self.prefix)));
+            // The name of an unfinished file starts with a dot.
+            let is_own = |name: &String| name.trim_start_matches('.').starts_with(&self.prefix);
+            names.extend(entry?.file_name().into_string().ok().filter(is_own));
         }
         Ok(names)
     }
 }
 
-fn write_verified(path: &Path, chunks: impl Iterator<Item = io::Result<Bytes>>) -> io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+fn write_verified(unfinished: &mut UnfinishedFile, chunks: impl Iterator<Item = io::Result<Bytes>>) -> io::Result<()> {
+    let file = unfinished.file();
     let mut written = Hasher::new();
     for chunk in chunks {
         let chunk = chunk?;
@@ -113,7 +112,8 @@ fn write_verified(path: &Path, chunks: impl Iterator<Item = io::Result<Bytes>>) 
     file.sync_all()?;
     // The read should come from the disk, not from the page cache.
     let _ = fadvise(file, 0, None, Advice::DontNeed);
-    let (mut reader, mut read) = (BufReader::new(File::open(path)?), Hasher::new());
+    let mut reader = BufReader::new(File::open(unfinished.current_path())?);
+    let mut read = Hasher::new();
     while !reader.fill_buf()?.is_empty() {
         read.update(reader.buffer());
         reader.consume(reader.buffer().len());

@@ -1,12 +1,12 @@
 //! The copy of a generated secret beside a backup, in `FILE.secret`. Without it, a lost disk would make the backup's passwords
 //! and keys unreadable. All calls block.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use roo_kv::Secret;
+use roo_util::UnfinishedFile;
 
 pub(crate) fn path(backup: &Path) -> PathBuf {
     backup.with_added_extension("secret")
@@ -29,12 +29,7 @@ pub(crate) fn is_unwanted(backup: &Path) -> io::Result<bool> {
 
 /// Call it before the backup gets its name, so that [`is_unwanted`] never finds the backup alone.
 pub(crate) fn write(backup: &Path, secret: &Secret) -> io::Result<()> {
-    let path = path(backup);
-    let unfinished = path.with_added_extension("unfinished");
-    // An existing file would keep its mode.
-    let _ = fs::remove_file(&unfinished);
-
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-    let written = writeln!(file, "{}", *secret.reveal()).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&unfinished, &path)).inspect_err(|_| drop(fs::remove_file(&unfinished)))
+    let mut unfinished = UnfinishedFile::create(&path(backup), 0o600)?;
+    writeln!(unfinished.file(), "{}", *secret.reveal())?;
+    unfinished.finish()
 }

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use roo_kv::Secret;
+use roo_util::UnfinishedFile;
 use serde_json::json;
 
 use crate::cli::client::{ClientArgs, FAILOVER_DELAY};
@@ -80,7 +80,7 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
     }
     drop(bar);
 
-    let secret = if matches!(output, Output::File { .. }) { secret_to_save(&client).await } else { None };
+    let secret = if matches!(output, Output::File(_)) { secret_to_save(&client).await } else { None };
     let secret_note = match secret {
         Some(secret) => save_secret(&args.file, &secret).map_err(unwritable)?,
         None => KEEP_THE_SECRET.to_owned(),
@@ -199,7 +199,7 @@ enum Output {
     /// Standard output, a pipe or a device.
     Stream(Box<dyn Write>),
     /// A file that gets its name only when it is complete.
-    File { file: File, path: PathBuf, unfinished: PathBuf },
+    File(UnfinishedFile),
 }
 
 impl Output {
@@ -207,32 +207,21 @@ impl Output {
         if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             return Ok(Self::Stream(Box::new(File::options().write(true).open(path)?)));
         }
-        let unfinished = path.with_added_extension("unfinished");
         // Only the owner may read it: it holds the whole store.
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
-        Ok(Self::File { file, path: path.to_owned(), unfinished })
+        UnfinishedFile::create(path, 0o600).map(Self::File)
     }
 
     fn writer(&mut self) -> &mut dyn Write {
         match self {
             Self::Stream(stream) => stream,
-            Self::File { file, .. } => file,
+            Self::File(unfinished) => unfinished.file(),
         }
     }
 
-    fn finish(mut self) -> io::Result<()> {
-        match &mut self {
-            Self::Stream(stream) => stream.flush(),
-            Self::File { file, path, unfinished } => file.sync_all().and_then(|()| fs::rename(unfinished, path)),
-        }
-    }
-}
-
-impl Drop for Output {
-    fn drop(&mut self) {
-        if let Self::File { unfinished, .. } = self {
-            // After a successful rename there is nothing to remove.
-            let _ = fs::remove_file(unfinished);
+    fn finish(self) -> io::Result<()> {
+        match self {
+            Self::Stream(mut stream) => stream.flush(),
+            Self::File(unfinished) => unfinished.finish(),
         }
     }
 }

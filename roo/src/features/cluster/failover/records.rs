@@ -23,10 +23,8 @@ use crate::store::keys;
 const QUERY_INTERVAL_MAX: Duration = Duration::from_mins(1);
 /// A new leader waits no longer for the name servers, since an address may have failed.
 const FIRST_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time between two reads from the provider while a name server differs. It doubles.
-const READ_INTERVAL_MIN: Duration = Duration::from_secs(30);
-/// Also the interval while no name server responds.
-const READ_INTERVAL_MAX: Duration = Duration::from_hours(1);
+/// The time between two reads from the provider while a name server differs. While none responds, it is the longest.
+const READ_INTERVAL: Backoff = Backoff { first: Duration::from_secs(30), factor: 2, longest: Duration::from_hours(1) };
 const PROVIDER_TIMEOUT: Duration = Duration::from_mins(1);
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), factor: 2, longest: Duration::from_mins(2) };
 
@@ -36,7 +34,7 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
     let mut writer = Writer { failover, name, own, health, served };
     let mut known = writer.assumed();
     let mut read_at = Instant::now();
-    let mut read_interval = READ_INTERVAL_MIN;
+    let mut reads: u32 = 1;
     let mut changed_at = Instant::now();
     let mut query_due = Instant::now();
     let mut failures = 0;
@@ -47,9 +45,9 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
         let needs_change = known.as_ref().is_none_or(|known| writer.needs_change(known));
         let differs = plan.is_some_and(|plan| writer.differs(&plan));
         let is_read_due = if writer.served.is_empty() {
-            read_at.elapsed() >= READ_INTERVAL_MAX
+            read_at.elapsed() >= READ_INTERVAL.longest
         } else {
-            differs && read_at.elapsed() >= read_interval
+            differs && read_at.elapsed() >= READ_INTERVAL.delay(reads, 0.0)
         };
 
         if needs_change || has_failed || is_read_due {
@@ -69,14 +67,14 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
             read_at = Instant::now();
             query_due = Instant::now();
             failures = 0;
-            read_interval = (read_interval * 2).min(READ_INTERVAL_MAX);
+            reads += 1;
             if needs_change {
                 changed_at = Instant::now();
-                read_interval = READ_INTERVAL_MIN;
+                reads = 1;
             }
         } else if !differs {
             changed_at = Instant::now();
-            read_interval = READ_INTERVAL_MIN;
+            reads = 1;
         }
 
         if let Some(known) = known.as_ref().filter(|_| Instant::now() >= query_due) {

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use roo_docker::{Snapshot, State};
 use roo_kv::{MemberChange, NodeId, Store};
+use roo_util::Backoff;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// How long an engine may be away, as when it is restarted.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// After the first time that it was given up; twice as long after each further one, for the others may have no engine either.
-const PAUSE_MIN: Duration = Duration::from_secs(60);
-const PAUSE_MAX: Duration = Duration::from_hours(1);
+const PAUSE: Backoff = Backoff { first: Duration::from_secs(60), factor: 2, longest: Duration::from_hours(1) };
 
 /// Has another node lead whenever the engine of this one is away, until `shutdown` or the end of the watch.
 pub(super) async fn give_up(store: Store, mut seen: watch::Receiver<Arc<Snapshot>>, shutdown: CancellationToken) {
-    let mut pause = PAUSE_MIN;
+    let mut transfers = 0;
     let watching = async {
         while seen.wait_for(|seen| is_away(seen)).await.is_ok() {
             tokio::time::sleep(PATIENCE).await;
@@ -32,8 +32,8 @@ pub(super) async fn give_up(store: Store, mut seen: watch::Receiver<Arc<Snapshot
             if let Err(error) = store.change_membership(MemberChange::Transfer { to: Some(heir) }).await {
                 tracing::warn!(%error, "cannot transfer leadership; this node stays the leader without a Docker daemon");
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            transfers += 1;
+            tokio::time::sleep(PAUSE.delay(transfers, 0.0)).await;
         }
     };
     shutdown.run_until_cancelled(watching).await;

@@ -3,9 +3,11 @@
 //! Every request is counted in each of three resolutions, so that no query reads more than about 180 files.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+
+use roo_util::UnfinishedFile;
 
 use super::interval::{FILE_BYTES_MAX, Interval};
 
@@ -63,11 +65,7 @@ impl Files {
         let stored = self.read(resolution, time)?;
         let mut interval = Interval::decode(&stored).unwrap_or_default();
         interval.add(figures.clone());
-        let unfinished = self.0.join("unfinished");
-        let mut file = File::create(&unfinished)?;
-        file.write_all(&interval.encode()?)?;
-        file.sync_data()?;
-        fs::rename(unfinished, self.path(resolution, time))?;
+        UnfinishedFile::write_whole(&self.path(resolution, time), 0o600, &interval.encode()?)?;
         if stored.is_empty() { self.expire(resolution, time) } else { Ok(()) }
     }
 
