@@ -2,6 +2,7 @@
 //!
 //! The new version's requests are those since the watch began, so the errors of the rollout itself do not count.
 
+mod restored;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -85,7 +86,9 @@ async fn begin(client: &ClientArgs, rules: &[String]) -> Result<Vec<WatchedRoute
         // Roo knows no deployment of a manual route, for example. The former version is then that of the last hour.
         let is_recent = deployed.deployments.first().is_some_and(|it| it.time + DEPLOYMENT_AGE_MAX >= traffic.now);
         let former = match deployed.comparison.filter(|_| is_recent) {
-            Some(comparison) => Counts { requests: comparison.before.requests, errors: comparison.before.errors },
+            Some(comparison) => restored::counts(&deployed.deployments, &first)
+                .filter(|counts| counts.requests >= REQUESTS_MIN)
+                .unwrap_or(Counts { requests: comparison.before.requests, errors: comparison.before.errors }),
             None => first.values().copied().sum(),
         };
         routes.push(WatchedRoute { rule: rule.clone(), former, latest: first.clone(), first });

@@ -5,7 +5,8 @@ use std::fmt;
 /// Each version needs so many requests for a verdict.
 pub(super) const REQUESTS_MIN: u64 = 20;
 const ERRORS_MIN: u64 = 5;
-/// With many requests, even 1.1 % against 1 % is no chance. So the share must also double, and rise by a percentage point.
+/// With many requests, even 1.1 % against 1 % is no chance. So the odds of an error must also double, and the share
+/// must rise by a percentage point. Unlike a share of 50 % or more, odds can always double.
 const FACTOR_MIN: f64 = 2.0;
 const RISE_MIN: f64 = 0.01;
 /// Chance exceeds this in one of 6,000 comparisons. That leaves a margin for comparing again after every poll.
@@ -30,7 +31,7 @@ pub(super) fn judge(former: Counts, new: Counts) -> Verdict {
         return Verdict::TooFew;
     }
 
-    let is_higher = new.share() > (FACTOR_MIN * former.share()).max(former.share() + RISE_MIN);
+    let is_higher = new.odds() > FACTOR_MIN * former.odds() && new.share() > former.share() + RISE_MIN;
     let is_no_chance = new.errors >= ERRORS_MIN && g_statistic(former, new) > G_STATISTIC_MIN;
     if is_higher && is_no_chance { Verdict::Worse } else { Verdict::NoWorse }
 }
@@ -44,6 +45,11 @@ fn g_statistic(former: Counts, new: Counts) -> f64 {
 impl Counts {
     fn share(self) -> f64 {
         (self.errors as f64 / self.requests.max(1) as f64).min(1.0)
+    }
+
+    /// Errors per success. Infinite if all requests have failed.
+    fn odds(self) -> f64 {
+        self.share() / (1.0 - self.share())
     }
 
     /// Of these outcomes, if each request fails with the probability of their share.
@@ -102,6 +108,14 @@ mod tests {
             assert_eq!(failed_runs(former_requests, 0.2, 200), RUNS, "after {former_requests} requests");
         }
         assert!(failed_runs(100, 0.2, 200) > RUNS * 95 / 100);
+    }
+
+    #[test]
+    fn a_version_can_be_worse_than_one_that_failed_half_of_its_requests() {
+        let with_errors = |errors| Counts { requests: 100, errors };
+        assert_eq!(judge(with_errors(55), with_errors(100)), Verdict::Worse);
+        assert_eq!(judge(with_errors(55), with_errors(65)), Verdict::NoWorse);
+        assert_eq!(judge(with_errors(100), with_errors(100)), Verdict::NoWorse);
     }
 
     #[test]
