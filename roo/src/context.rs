@@ -34,6 +34,7 @@ pub(crate) struct Context<'a> {
     pub(crate) handover: CancellationToken,
     pub(crate) problems: problems::Problems,
     pub(crate) tasks: Tasks,
+    pub(crate) after_drain: AfterDrain,
 }
 
 impl Context<'_> {
@@ -61,5 +62,30 @@ impl Tasks {
         if tokio::time::timeout(STOP_TIMEOUT, futures_util::future::join_all(self.0)).await.is_err() {
             tracing::debug!("a background task did not stop in time");
         }
+    }
+}
+
+/// What a process does last after a handover, when its proxy has drained. Its store and its [`Tasks`] ended before the drain.
+#[derive(Default)]
+pub(crate) struct AfterDrain {
+    drained: CancellationToken,
+    tasks: Tasks,
+}
+
+impl AfterDrain {
+    /// `task` never starts if the node stops without a handover.
+    #[track_caller]
+    pub(crate) fn add(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        let drained = self.drained.clone();
+        self.tasks.spawn(async move {
+            drained.cancelled().await;
+            task.await;
+        });
+    }
+
+    /// Starts the tasks, and waits for them for at most [`STOP_TIMEOUT`].
+    pub(crate) async fn run(self) {
+        self.drained.cancel();
+        self.tasks.join().await;
     }
 }

@@ -36,7 +36,7 @@ use self::local_cli::LocalCli;
 pub(super) use self::reload::Reloads;
 use self::upgrade::Requester;
 use crate::config::Mode;
-use crate::context::Tasks;
+use crate::context::{AfterDrain, Tasks};
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::docker::departure;
@@ -87,6 +87,7 @@ pub(super) struct Node {
     shutdown: CancellationToken,
     handover: CancellationToken,
     tasks: Tasks,
+    after_drain: AfterDrain,
     /// The sockets of API, Raft and DNS once more.
     copies: Vec<Named>,
     local_cli: Option<LocalCli>,

@@ -3,10 +3,14 @@
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context as _;
-use http::Method;
+use http::{Method, Request, Response};
+use http_body_util::Full;
 use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use super::requests::{columns, send_raw, upstream};
 use super::{route, shows, start, visit};
@@ -15,8 +19,9 @@ use crate::support::cli::{self, ok};
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::upstream::Upstream;
-use crate::support::wait::until;
+use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, ensure};
+use crate::upgrade::Group;
 
 const LAST_HOUR: &str = "/roo/v1/requests?since=1h";
 
@@ -138,5 +143,46 @@ async fn a_flood_is_counted_and_a_frozen_record_delays_no_request() -> Result<()
     let text = cli::text(&cli::roo(Some(&node), &["tail", "--no-follow"]).await?);
     ensure!(text.contains(&before) && text.contains(&during), "{text}");
     ensure!(text.contains("the record left out") && text.contains("closed.test:http 403 client-denied"), "{text}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_last_request_of_a_process_that_has_handed_over_is_recorded() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").secret()?.under(["setsid".to_owned()])).await?;
+    let _group = Group(node.process.id().context("it runs")?);
+    let arrived = Arc::new(Notify::new());
+    let released = Arc::new(Notify::new());
+
+    let signals = (arrived.clone(), released.clone());
+    let upstream = Upstream::serve(move |request: Request<_>| {
+        let (arrived, released) = signals.clone();
+        let is_held = request.uri().path() == "/held";
+        async move {
+            if is_held {
+                arrived.notify_one();
+                released.notified().await;
+            }
+            Response::builder()
+                .status::<u16>(if is_held { 500 } else { 200 })
+                .body(Full::default())
+                .expect("a response")
+        }
+    })
+    .await?;
+    route(std::slice::from_ref(&node), "shop.test:http", &upstream.url()).await?;
+    until_status(&node, "shop.test", "/", 200).await?;
+
+    let upgrade = async {
+        timeout(PATIENCE, arrived.notified()).await?;
+        ok(&node, &["upgrade"]).await?;
+        released.notify_one();
+        node.process.has_drained().await
+    };
+    let (id, ()) = tokio::try_join!(fail(&node, "/held"), upgrade)?;
+
+    node.ready().await?;
+    let text = ok(&node, &["tail", "--id", id.as_str()]).await?;
+    ensure!(text.contains("shop.test/held"), "{text}");
     Ok(())
 }

@@ -17,7 +17,7 @@ use super::{Before, Node, level, member_listeners, proxy, rate_usage, secret_che
 use crate::api::{self, Api, ApiRouter};
 use crate::config::stored::{OwnSettings, Values};
 use crate::config::{Config, Mode};
-use crate::context::{Context, Tasks};
+use crate::context::{AfterDrain, Context, Tasks};
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
 use crate::features::cluster::forgotten_volume::ForgottenVolumes;
@@ -104,7 +104,7 @@ impl Node {
         open_proxy(&proxy, &context, opening, subsystems.discovery.scaled.clone(), waiting).await?;
         settings.follow(&mut context);
 
-        let Context { store, vault, stopping, shutdown, handover, tasks, .. } = context;
+        let Context { store, vault, stopping, shutdown, handover, tasks, after_drain, .. } = context;
         Ok(Self {
             mode,
             stop_delay: config.stop_delay,
@@ -124,6 +124,7 @@ impl Node {
             shutdown,
             handover,
             tasks,
+            after_drain,
             copies: bound.copies,
             local_cli,
             upgrades: upgrade_requests,
@@ -290,6 +291,7 @@ fn new_context(config: &Config, store: Store, vault: Arc<Vault>, control: Contro
         handover: CancellationToken::new(),
         problems: Default::default(),
         tasks: Tasks::default(),
+        after_drain: AfterDrain::default(),
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::{ClosedPorts, LocalCli, Next, Node, Reloads};
 use crate::config::Mode;
 use crate::config::stored::Values;
+use crate::context::AfterDrain;
 use crate::error::Failure;
 use crate::features::settings;
 use crate::process::sd_notify;
@@ -181,7 +182,18 @@ impl Node {
             .for_successor()
             .and_then(|reports| self.sockets_with_settings(Some(reports), &self.settings.values));
         let Self {
-            proxy, store, tasks, stopping, shutdown, handover, copies, local_cli, reloads, drain_timeout, ..
+            proxy,
+            store,
+            tasks,
+            after_drain,
+            stopping,
+            shutdown,
+            handover,
+            copies,
+            local_cli,
+            reloads,
+            drain_timeout,
+            ..
         } = self;
         let proxy =
             proxy.ok_or_else(|| Failure::Failed("the proxy's ports are closed; start the node again".to_owned()))?;
@@ -223,14 +235,14 @@ impl Node {
                     drain.as_secs()
                 );
                 match supervisor {
-                    Some(supervisor) => supervise(supervisor, proxy, drain)?,
-                    None => drain_until_stopped(proxy, drain, stop, drain_timeout).await,
+                    Some(supervisor) => supervise(supervisor, proxy, after_drain, drain)?,
+                    None => drain_until_stopped(proxy, after_drain, drain, stop, drain_timeout).await,
                 }
                 Ok(Next::End)
             }
             Err(reason) => {
                 tracing::error!(reason, "no process has taken over; the node is exiting; start it again");
-                drain_until_stopped(proxy, drain_timeout, stop, drain_timeout).await;
+                drain_until_stopped(proxy, after_drain, drain_timeout, stop, drain_timeout).await;
                 Err(Failure::Failed(format!("{reason}; start the node again")))
             }
         }
@@ -263,16 +275,23 @@ fn announce(successor: &Successor, reports: Reports, drain_timeout: Duration) ->
 }
 
 /// Drains in the background, and blocks until the node has ended.
-fn supervise(supervisor: Supervisor, proxy: Proxy, drain: Duration) -> Result<(), Failure> {
+fn supervise(supervisor: Supervisor, proxy: Proxy, after_drain: AfterDrain, drain: Duration) -> Result<(), Failure> {
     task::spawn(async move {
         proxy.shutdown(drain).await;
+        after_drain.run().await;
         supervisor::end_own_drain();
     });
     supervisor.run()
 }
 
 /// Drains for up to `drain`. As at any stop, a first signal leaves open requests `drain_timeout`, and a second one nothing.
-async fn drain_until_stopped(proxy: Proxy, drain: Duration, mut stop: Stop, drain_timeout: Duration) {
+async fn drain_until_stopped(
+    proxy: Proxy,
+    after_drain: AfterDrain,
+    drain: Duration,
+    mut stop: Stop,
+    drain_timeout: Duration,
+) {
     let stopped = async {
         stop.asked().await;
         tracing::info!("stopping: draining requests for up to {} s", drain_timeout.as_secs());
@@ -282,4 +301,5 @@ async fn drain_until_stopped(proxy: Proxy, drain: Duration, mut stop: Stop, drai
         () = proxy.shutdown(drain) => {}
         () = stopped => {}
     }
+    after_drain.run().await;
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use roo_proxy::{AddressMask, Control, Recorded, RequestView};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::entry::Micros;
@@ -71,6 +72,7 @@ impl Record {
         let store = context.store.clone();
         let shutdown = context.shutdown.clone();
         let handover = context.handover.clone();
+        let (reserve_sender, last_reserve) = oneshot::channel::<u64>();
         context.tasks.spawn(async move {
             shutdown.run_until_cancelled(saver.run(|| disk_reserve(store.state_bytes()))).await;
 
@@ -81,6 +83,16 @@ impl Record {
             // After a handover, this process goes on serving until the new one is ready, and then drains its requests.
             if handover.is_cancelled() {
                 task::spawn(async move { saver.run(|| reserve).await });
+                let _ = reserve_sender.send(reserve);
+            }
+        });
+
+        // The process exits as soon as its last request has ended, which is before the next periodic save.
+        let saver = record.clone();
+        context.after_drain.add(async move {
+            if let Ok(reserve) = last_reserve.await {
+                saver.collect();
+                saver.save(reserve).await;
             }
         });
         record
