@@ -29,6 +29,9 @@ const SPARE_MAX: usize = 2;
 
 static OPEN: AtomicUsize = AtomicUsize::new(0);
 
+/// The pipes that hold bytes of an HTTP body.
+static HELD_BY_BODIES: AtomicUsize = AtomicUsize::new(0);
+
 thread_local! {
     static SPARE: RefCell<Vec<Pipe>> = const { RefCell::new(Vec::new()) };
 }
@@ -38,6 +41,29 @@ pub(crate) struct Pipe {
     output: OwnedFd,
     input: OwnedFd,
     bytes: usize,
+    /// Set while its bytes belong to an HTTP body.
+    body_permit: Option<BodyPermit>,
+}
+
+/// A paused video holds its pipe for up to an hour. So HTTP bodies get only half of the pipes, and TCP routes keep the rest.
+struct BodyPermit;
+
+impl BodyPermit {
+    fn take() -> Option<BodyPermit> {
+        let held_max = open_max() / 2;
+        HELD_BY_BODIES.try_update(Relaxed, Relaxed, |held| (held < held_max).then_some(held + 1)).ok()?;
+        Some(BodyPermit)
+    }
+}
+
+impl Drop for BodyPermit {
+    fn drop(&mut self) {
+        HELD_BY_BODIES.fetch_sub(1, Relaxed);
+    }
+}
+
+fn open_max() -> usize {
+    PIPES_MAX.min(unreserved() / DESCRIPTORS_PER_PIPE)
 }
 
 impl Pipe {
@@ -54,6 +80,14 @@ impl Pipe {
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// As [`Pipe::fill`], for an HTTP body.
+    pub(super) fn fill_with_body(from: &TcpStream, size: usize) -> io::Result<Option<Pipe>> {
+        let Some(permit) = BodyPermit::take() else { return Ok(None) };
+        let Some(mut pipe) = Pipe::fill(from, size)? else { return Ok(None) };
+        pipe.body_permit = Some(permit);
+        Ok(Some(pipe))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -79,23 +113,25 @@ impl Pipe {
     }
 
     /// Gives an empty pipe back to the worker.
-    pub(crate) fn or_release(self) -> Option<Pipe> {
+    pub(crate) fn or_release(mut self) -> Option<Pipe> {
         if self.bytes > 0 {
             return Some(self);
         }
+
+        drop(self.body_permit.take());
         SPARE.with_borrow_mut(|spare| spare.extend((spare.len() < SPARE_MAX).then_some(self)));
         None
     }
 
     fn open() -> Option<Pipe> {
-        if OPEN.load(Relaxed) >= PIPES_MAX.min(unreserved() / DESCRIPTORS_PER_PIPE) {
+        if OPEN.load(Relaxed) >= open_max() {
             return None;
         }
         let (output, input) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK).ok()?;
         let (output, input) = (outside_reserve(output).ok()?, outside_reserve(input).ok()?);
         fcntl_setpipe_size(&input, PIPE_BYTES).ok()?;
         OPEN.fetch_add(1, Relaxed);
-        Some(Pipe { output, input, bytes: 0 })
+        Some(Pipe { output, input, bytes: 0, body_permit: None })
     }
 }
 

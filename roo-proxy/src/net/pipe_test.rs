@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::budget::Budget;
 use super::copy::Direction;
 use super::descriptors::reserve_descriptors_from;
+use super::pipe::Pipe;
 
 const READ_BYTES: usize = 256 * 1024;
 const LARGE_BYTES: usize = 32 << 20;
@@ -107,17 +108,49 @@ async fn a_pipe_is_held_and_charged_only_while_the_receiver_blocks() {
     assert_eq!((direction.is_blocked(), budget.used()), (false, 0));
 }
 
-/// The descriptor reserve applies to the whole process, so this test starts one of its own.
+/// The limits of pipes apply to the whole process. So in the parent process, this runs `test` in a child, and returns `true`.
+fn has_run_in_child(test: &str) -> bool {
+    if std::env::var_os("ROO_TEST_CHILD").is_some() {
+        return false;
+    }
+
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    let output = child.arg(test).env("ROO_TEST_CHILD", "1").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+    true
+}
+
 #[tokio::test]
 async fn a_transfer_is_copied_when_descriptors_are_scarce() {
-    if std::env::var_os("ROO_TEST_CHILD").is_none() {
-        let mut child = Command::new(std::env::current_exe().unwrap());
-        let output = child.arg("descriptors_are_scarce").env("ROO_TEST_CHILD", "1").output().unwrap();
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+    if has_run_in_child("descriptors_are_scarce") {
         return;
     }
     reserve_descriptors_from(192);
     let large = pattern(LARGE_BYTES);
     assert_eq!(copied_bytes(&large, async |sender| sender.write_all(&large).await.unwrap()).await, large.len());
+}
+
+#[tokio::test]
+async fn http_bodies_leave_half_of_the_pipes_to_tcp_routes() {
+    if has_run_in_child("http_bodies_leave_half_of_the_pipes") {
+        return;
+    }
+    // Enough for four pipes.
+    reserve_descriptors_from(1024);
+    let (mut sender, from) = connection().await;
+    sender.write_all(&[0; 100]).await.unwrap();
+    assert_eq!(from.peek(&mut [0]).await.unwrap(), 1);
+
+    let fill_bodies = || Vec::from_iter(std::iter::from_fn(|| Pipe::fill_with_body(&from, 1).unwrap()));
+    let mut bodies = fill_bodies();
+    let routes = Vec::from_iter(std::iter::from_fn(|| Pipe::fill(&from, 1).unwrap()));
+    assert_eq!((bodies.len(), routes.len()), (2, 2));
+
+    // One body has sent its bytes, and the client of the other has left.
+    let mut emptied = bodies.pop().unwrap();
+    assert_eq!(emptied.send(&from).unwrap(), 1);
+    assert!(emptied.or_release().is_none());
+    drop(bodies);
+    assert_eq!(fill_bodies().len(), 2);
 }

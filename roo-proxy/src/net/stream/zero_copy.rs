@@ -12,7 +12,7 @@ use crate::net::pipe::Pipe;
 impl Stream {
     /// Takes up to `size` bytes. `None` if the caller must read instead, which also waits for more and finds the end.
     pub(crate) fn fill_pipe(&mut self, size: usize) -> io::Result<Option<Pipe>> {
-        let pipe = match self.socket.try_io(Interest::READABLE, || Pipe::fill(&self.socket, size)) {
+        let pipe = match self.socket.try_io(Interest::READABLE, || Pipe::fill_with_body(&self.socket, size)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
             filled => filled?,
         };
