@@ -115,6 +115,7 @@ impl Fixture {
             let api = if path.ends_with("/export") { &exporter } else { &node.api };
             until(path, async || contains(&get(api, path).await?, expected, path)).await?;
         }
+        self.check_settings(node).await?;
         self.check_token_scope(node).await?;
         self.check_handshake(node).await?;
         self.check_passwords(node).await?;
@@ -125,6 +126,12 @@ impl Fixture {
 
     fn api(&self, node: &Node, token: &str) -> Result<Api> {
         Ok(Api { address: node.api.address, token: Some(self.text(token)?.to_owned()) })
+    }
+
+    /// From version 10 on.
+    async fn check_settings(&self, node: &Node) -> Result<()> {
+        let Some(expected) = self.expected.get("settings") else { return Ok(()) };
+        until("the settings are stored", async || contains(&stored_settings(node).await?, expected, "settings")).await
     }
 
     async fn check_token_scope(&self, node: &Node) -> Result<()> {
@@ -194,6 +201,13 @@ async fn check_acme_account(node: &Node) -> Result<()> {
 async fn serve(node: &Node, host: &str) -> Result<(u16, String)> {
     let response = send(node.http, request(Method::GET, host, "/", "")).await?;
     Ok((response.status.as_u16(), response.text().lines().next().unwrap_or_default().to_owned()))
+}
+
+/// The stored values by their names.
+async fn stored_settings(node: &Node) -> Result<Value> {
+    let response = get(&node.api, "/roo/v1/settings").await?;
+    let stored = response["settings"].as_array().into_iter().flatten().filter(|row| !row["stored"].is_null());
+    Ok(stored.map(|row| (row["name"].as_str().unwrap_or_default(), row["stored"].clone())).collect())
 }
 
 /// The body of a successful GET: JSON, or else its bytes.

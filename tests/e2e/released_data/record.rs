@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use tokio::process::Command;
 
-use super::{IMPORTED, PROTECTED, get, serve};
+use super::{IMPORTED, PROTECTED, get, serve, stored_settings};
 use crate::support::api::Api;
 use crate::support::cli::ok;
 use crate::support::cluster::{Node, Start};
@@ -56,6 +56,7 @@ async fn write_fixture() -> Result<()> {
     write_revocation_lists(&node, "early").await?;
     write_level_8(&node, "early").await?;
     paths.extend(write_level_9(&node, "early").await?);
+    paths.push(write_level_10(&node, "early", "body-timeout=70s").await?);
     force_snapshot(&context, &node).await?;
     paths.extend(write_entries(&node, "late").await?);
     hosts.extend(write_applied_set(&context, &node, "late").await?);
@@ -64,9 +65,11 @@ async fn write_fixture() -> Result<()> {
     write_revocation_lists(&node, "late").await?;
     write_level_8(&node, "late").await?;
     paths.extend(write_level_9(&node, "late").await?);
+    paths.push(write_level_10(&node, "late", "notify=http://127.0.0.1:9/a-credential-for-the-fixture").await?);
+    expected["settings"] = stored_settings(&node).await?;
     // The node has stored the default lock, which yields to the `ROO_API_LOCKED=false` of the tests.
     expected["is_locked"] = false.into();
-    paths.extend(["kv/com.roo.api-lock", "kv/com.roo.label-settings"].map(str::to_owned));
+    paths.extend(["kv/com.roo.api-lock", "settings/changes"].map(str::to_owned));
     for host in hosts {
         let (status, line) = serve(&node, &host).await?;
         expected["served"][host] = json!([status, line]);
@@ -105,7 +108,11 @@ async fn write_label_settings(context: &Context) -> Result<()> {
     let daemon = Daemon::start(context, "docker", State::default())?;
     let start = Start::new(context, "data").secret()?.args(daemon.args());
     let mut node = start.args(["--labels-from", "traefik", "--traefik-entrypoints", "none"]).spawn().await?;
-    until("the settings are stored", async || get(&node.api, "/roo/v1/kv/com.roo.label-settings").await).await?;
+    until("the settings are stored", async || {
+        ensure!(stored_settings(&node).await?["labels-from"] == "traefik");
+        Ok(())
+    })
+    .await?;
     node.stop().await
 }
 
@@ -343,6 +350,15 @@ async fn write_level_9(node: &Node, name: &str) -> Result<Vec<String>> {
     let id = format!("route:{rule}");
     until("the finding is accepted", async || ok(node, &["doctor", "accept", &id, "--reason", name]).await).await?;
     Ok(paths)
+}
+
+/// Stores a setting, and writes a route with the field of feature level 10. Returns the API path that shows the route.
+async fn write_level_10(node: &Node, name: &str, setting: &str) -> Result<String> {
+    ok(node, &["config", "set", setting]).await?;
+
+    let rule = format!("translated.{name}.test:http");
+    node.route(&rule, &json!({ "to": "http://127.0.0.1:9", "translated": true }).to_string()).await?;
+    Ok(format!("kv/com.roo.host:{rule}"))
 }
 
 /// A snapshot is due after 16 MiB of log. Zeros keep the archive small.
