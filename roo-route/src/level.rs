@@ -3,13 +3,10 @@
 use crate::Route;
 use crate::fields;
 use crate::parsed::Parsed;
-use crate::policy::{NamedPolicy, Settings};
+use crate::policy::NamedPolicy;
 
 /// The level of the oldest release that a cluster may have. Most routes need no more.
-pub const BASE_LEVEL: u8 = 8;
-
-/// Earlier releases take `*` for the name of an audience, and refuse every token.
-const ANY_AUDIENCE: NewField = NewField { name: "auth.jwt.audience: *", level: 9 };
+pub const BASE_LEVEL: u8 = 9;
 
 /// Earlier releases do not know this key type.
 const RSA_3072: NewField = NewField { name: "certificate_key: rsa3072", level: 10 };
@@ -17,7 +14,7 @@ const RSA_3072: NewField = NewField { name: "certificate_key: rsa3072", level: 1
 /// A field, or a value of a field, that needs more than [`BASE_LEVEL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewField {
-    /// For messages, such as `health.skip_standby`.
+    /// For messages, such as `certificate_key: rsa3072`.
     pub name: &'static str,
     /// The lowest feature level at which every node understands it.
     pub level: u8,
@@ -32,23 +29,19 @@ impl Route {
     /// The field that needs the highest feature level.
     pub fn newest_field(&self) -> Option<NewField> {
         let key = self.certificate_key.as_deref().filter(|keys| keys.contains("rsa3072")).map(|_| RSA_3072);
-        newest_field(&self.tree(), self.settings()).into_iter().chain(key).max_by_key(|field| field.level)
+        newest_field(&self.tree()).into_iter().chain(key).max_by_key(|field| field.level)
     }
 }
 
 impl NamedPolicy {
     /// The field that needs the highest feature level.
     pub fn newest_field(&self) -> Option<NewField> {
-        newest_field(self.tree(), self.settings())
+        newest_field(self.tree())
     }
 }
 
-fn newest_field(tree: &Parsed, settings: &Settings) -> Option<NewField> {
-    let jwt = settings.auth.as_ref().and_then(|auth| auth.jwt.as_ref());
-    let of_values = jwt.is_some_and(|jwt| jwt.accepts_any_audience()).then_some(ANY_AUDIENCE);
-
+fn newest_field(tree: &Parsed) -> Option<NewField> {
     let recent = fields::all().iter().filter(|field| field.level() > BASE_LEVEL);
     let used = recent.filter(|field| !tree.at(field.path()).is_unset());
-    let of_fields = used.map(|field| NewField { name: field.path(), level: field.level() });
-    of_fields.chain(of_values).max_by_key(|field| field.level)
+    used.map(|field| NewField { name: field.path(), level: field.level() }).max_by_key(|field| field.level)
 }

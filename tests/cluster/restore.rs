@@ -69,23 +69,19 @@ async fn leases_are_those_of_the_backup_as_soon_as_a_restore_returns() {
     const FORMER_TTL: Duration = Duration::from_secs(900);
     let places = [Place::new(), Place::new(), Place::new()];
     let [old, without_leases, with_leases] = &places;
-    let at_level_8 = async |place: &Place| {
-        Store::start(Config { feature_level: 8, ..place.config(listen(), Peers::Alone) }).await.unwrap()
-    };
-    let old = at_level_8(old).await;
+    let old = old.start(listen(), Peers::Alone).await;
     ready(&old).await;
     let restored = old.lease_grant(BACKUP_TTL).await.unwrap();
 
     for (place, lease_count) in [(without_leases, 0), (with_leases, 2)] {
-        let new = at_level_8(place).await;
+        let new = place.start(listen(), Peers::Alone).await;
         ready(&new).await;
-        // Up to level 8, lease ids count from 1 in each cluster, so the first of these has the id of the backup's lease.
         let mut former = None;
         for _ in 0..lease_count {
             former = Some(new.lease_grant(FORMER_TTL).await.unwrap());
         }
         // This waits until the leader has read the leases of the state before the restore.
-        assert_eq!(new.lease_keep_alive(restored).await.is_ok(), former.is_some());
+        assert_eq!(new.lease_keep_alive(restored).await, Err(Error::LeaseNotFound { id: restored }));
 
         let sealer = Secret::from_text(SECRET).unwrap().sealer();
         let options = RestoreOptions { own: vec![], counted: vec![], sealed: vec![], sealer, without_sealed: false };

@@ -23,8 +23,8 @@ async fn protect(node: &Node, upstream: &str) -> Result<Answer> {
 
 /// Tries to write a route with a field that the previous release does not understand.
 async fn write_new_field(node: &Node) -> Result<Answer> {
-    let route = json!({ "to": "http://127.0.0.1:9", "health": { "path": "/", "skip_standby": true }, "standby": "http://127.0.0.1:10" });
-    node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:new.test:http", route.to_string()).await
+    let route = json!({ "to": "http://127.0.0.1:9", "certificate_key": "rsa3072" });
+    node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:new.test:https", route.to_string()).await
 }
 
 /// Waits until `node` refuses a new field and names exactly the nodes at `lagging` as the reason.
@@ -109,21 +109,16 @@ async fn a_refusal_names_the_entry_and_the_field() -> Result<()> {
     node.ready().await?;
 
     let refusal = write_new_field(&node).await?.text();
-    ensure!(refusal.contains("route new.test:http has `health.skip_standby`: this needs feature level"), "{refusal}");
-
-    let jwt = json!({ "jwks_url": "https://127.0.0.1:9/keys", "algorithms": "ES256", "audience": "*" });
-    let policy = json!({ "auth": { "jwt": jwt } }).to_string();
-    let refusal = node.api.call(Method::PUT, "/roo/v1/policies/staff", policy).await?.text();
-    ensure!(refusal.contains("policy staff has `auth.jwt.audience: *`"), "{refusal}");
+    ensure!(
+        refusal.contains("route new.test:https has `certificate_key: rsa3072`: this needs feature level"),
+        "{refusal}"
+    );
 
     let to = "http://127.0.0.1:9";
-    let set = json!({ "routes": { "a.test:http": to, "b.test:http": { "to": to, "no_inherit": true } } });
+    let set = json!({ "routes": { "a.test:http": to, "b.test:https": { "to": to, "certificate_key": "rsa3072" } } });
     let file = context.path("set.json");
     std::fs::write(&file, set.to_string())?;
     let refusal = text(&roo(Some(&node), &["apply", &file.to_string_lossy()]).await?);
-    ensure!(refusal.contains("route b.test:http has `no_inherit`"), "{refusal}");
-
-    let refusal = text(&roo(Some(&node), &["token", "add", "shop", "--host", "shop.test"]).await?);
-    ensure!(refusal.contains("the token has `hosts`"), "{refusal}");
+    ensure!(refusal.contains("route b.test:https has `certificate_key: rsa3072`"), "{refusal}");
     Ok(())
 }

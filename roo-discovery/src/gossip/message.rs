@@ -39,7 +39,7 @@ pub(super) struct Entry {
     pub(super) ttl_ms: u32,
     /// Left out unless the receiver is known to lack this version.
     pub(super) records: Option<Arc<Vec<Record>>>,
-    /// An entry without it is ignored. Members of 0.11.0 pass such entries on from members of 0.1.0.
+    /// An entry without it is ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) proof: Option<Arc<Proof>>,
 }

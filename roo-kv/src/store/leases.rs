@@ -15,9 +15,6 @@ use crate::types::txn::{PAGE_ENTRIES_MAX, ReadLevel};
 const TTL_MIN: Duration = Duration::from_secs(1);
 const TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The feature level from which all members understand [`Command::LeaseGrantIn`].
-const CLUSTER_IN_ID_LEVEL: u8 = 9;
-
 impl Store {
     /// Makes a lease that ends `ttl` after its last keep-alive.
     ///
@@ -29,7 +26,7 @@ impl Store {
         }
         let ttl_ms = u64::try_from(ttl.as_millis()).map_err(|_| Error::BadTtl { ttl })?;
         let cluster = self.node.lifecycle.status.borrow().cluster_id;
-        let command = match cluster.filter(|_| self.feature_level() >= CLUSTER_IN_ID_LEVEL) {
+        let command = match cluster {
             Some(cluster) => Command::LeaseGrantIn { ttl_ms, cluster },
             None => Command::LeaseGrant { ttl_ms },
         };

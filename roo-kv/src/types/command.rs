@@ -107,7 +107,7 @@ pub(crate) enum Command {
         level: u8,
         marked: BTreeSet<u64>,
     },
-    /// As [`LeaseGrant`](Self::LeaseGrant), with an ID that begins with a part of the cluster's ID. From feature level 9.
+    /// As [`LeaseGrant`](Self::LeaseGrant), with an ID that begins with a part of the cluster's ID.
     LeaseGrantIn {
         ttl_ms: u64,
         cluster: ClusterId,

@@ -22,8 +22,8 @@ pub(crate) struct Identity {
     /// Destination and address.
     text: String,
     seed: u64,
-    /// The tokens, and the key that they were made with.
-    token: ArcSwapOption<(Arc<StickyKey>, [String; 2])>,
+    /// The token, and the key that it was made with.
+    token: ArcSwapOption<(Arc<StickyKey>, String)>,
 }
 
 impl StickyKey {
@@ -44,20 +44,14 @@ impl Identity {
         Identity { seed: stable_hash(text.as_bytes()), text, token: ArcSwapOption::empty() }
     }
 
-    /// Calls `read` with the value of the sticky cookie for each of two scopes, which are the same in every call.
-    pub(crate) fn with_tokens<T>(
-        &self,
-        key: &Arc<StickyKey>,
-        scopes: &[Arc<str>; 2],
-        read: impl FnOnce(&[String; 2]) -> T,
-    ) -> T {
+    /// Calls `read` with the value of the sticky cookie. `scope` is the same in every call.
+    pub(crate) fn with_token<T>(&self, key: &Arc<StickyKey>, scope: &str, read: impl FnOnce(&str) -> T) -> T {
         if let Some((_, token)) = self.token.load().as_deref().filter(|(own, _)| Arc::ptr_eq(own, key)) {
             return read(token);
         }
-        let token = scopes.each_ref().map(|scope| {
-            let tag = hmac::sign(&key.0, format!("{scope} {}", self.text).as_bytes());
-            URL_SAFE_NO_PAD.encode(&tag.as_ref()[..TOKEN_BYTES])
-        });
+
+        let tag = hmac::sign(&key.0, format!("{scope} {}", self.text).as_bytes());
+        let token = URL_SAFE_NO_PAD.encode(&tag.as_ref()[..TOKEN_BYTES]);
         let result = read(&token);
         self.token.store(Some(Arc::new((key.clone(), token))));
         result
@@ -122,7 +116,7 @@ mod tests {
     fn tokens_and_hashes_are_stable() {
         let token = |key, route: &str| {
             let key = Arc::new(StickyKey::new(&[key; 32]));
-            identity(1).with_tokens(&key, &[route.into(), route.into()], |tokens| tokens[0].clone())
+            identity(1).with_token(&key, route, str::to_owned)
         };
         assert_eq!(token(1, "shop.test:http"), "POMPflf8u9hos1TfOlu5Jg");
         assert_ne!(token(1, "shop.test:http"), token(2, "shop.test:http"));

@@ -106,14 +106,13 @@ fn forwarding() -> Vec<Field> {
             .falls_back_to("http/1.1").value("PROTOCOL"),
         // No named policy can have it: a policy that makes all sites cacheable must not publish the protected ones.
         row("cdn_cache", Flag, "let [caches in front of Roo](headers.md#caches-in-front-of-roo) keep responses that needed a login or a listed address"),
-        row("no_inherit", Flag, "do not [inherit](protected-paths.md#inherited-protection) logins, client lists and refusals from other routes")
-            .since_level(9),
+        row("no_inherit", Flag, "do not [inherit](protected-paths.md#inherited-protection) logins, client lists and refusals from other routes"),
         // No named policy can have it either: any token could name that policy, and read the files through its own upstream.
         row("accel_redirect", Map, "path prefixes of [`X-Accel-Redirect`](../how-to/static-sites.md#downloads-that-the-application-authorises), each with a directory below `--file-roots`; administrators only")
             .entry("prefix").value("PREFIX=DIR").admin_only()
             .example(r#"{"/protected/": "/srv/app/private"}"#).read_by(files::source::root).checked_by(files::accel_redirect::check),
         row("accel_deny", Regex, "regular expression for the decoded paths in `X-Accel-Redirect` that get 403")
-            .example(r"/\.").limiting().since_level(9),
+            .example(r"/\.").limiting(),
     ]
 }
 
@@ -513,7 +512,7 @@ fn availability() -> Vec<Field> {
         row("health.status", Statuses, "statuses that pass").defaults_to("200-399").with_one_of(&["health.path"]).example(r#"["200-299"]"#),
         row("health.port", number(1, 65_535), "port to check").if_unset("the instance's").value("PORT").example("8081"),
         row("health.host", Text, "`Host` header of a check").if_unset("as for requests").value("HOST").example("shop.example").read_by(health::host),
-        row("health.skip_standby", Flag, "do not check the `standby`, such as a holding page that lacks the path").since_level(9),
+        row("health.skip_standby", Flag, "do not check the `standby`, such as a holding page that lacks the path"),
         row("health.headers", Map, "headers of an HTTP or gRPC check")
             .with_flag("health-header").example(r#"{"x-probe": "1"}"#).template(&[]),
         row("maintenance", Switch, "maintenance mode: answer with 503").limit().instead_of_to(),

@@ -49,8 +49,7 @@ impl Confirmation {
         if head.status.is_success() { Ok(body) } else { Err(cause::refusal(head.status, &body)) }
     }
 
-    /// As [`ClientArgs::request`]. It adds `confirm=true` only after the node has asked for it, because nodes up to 0.11.0
-    /// refuse that parameter.
+    /// As [`ClientArgs::request`]. It adds `confirm=true` only after the node has asked for it.
     pub(crate) async fn request(
         &mut self,
         client: &ClientArgs,

@@ -209,11 +209,6 @@ impl Vault {
         }
     }
 
-    /// The cluster's feature level, which decides what is sealed.
-    pub(crate) fn feature_level(&self) -> u8 {
-        self.store.feature_level()
-    }
-
     /// Seals what is stored under `key`.
     pub(crate) fn seal(&self, key: &Key, plain: &[u8]) -> Result<Bytes, SealError> {
         self.keyring.secrets().sealer().seal(key.as_str(), plain).map(Bytes::from)

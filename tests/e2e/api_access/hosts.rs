@@ -14,7 +14,7 @@ use crate::support::{Result, ensure};
 
 async fn host_token(node: &Node) -> Result<Api> {
     let request = json!({ "name": "ci", "hosts": ["Shop.Example", "*.preview.example"], "sites": ["docs"] });
-    until("the feature level allows hosts", async || add_token(node, request.clone()).await).await
+    add_token(node, request).await
 }
 
 #[tokio::test]
@@ -90,15 +90,5 @@ async fn a_token_cannot_take_the_requests_of_another_host() -> Result<()> {
     let any =
         node.api.call(Method::POST, "/roo/v1/tokens", json!({ "name": "any", "hosts": ["*"] }).to_string()).await?;
     ensure!(any.status == 400 && any.text().contains("invalid host"), "{any:?}");
-    Ok(())
-}
-
-#[tokio::test]
-async fn hosts_need_feature_level_9() -> Result<()> {
-    let context = Context::new();
-    let node = start(&Start::new(&context, "node").secret()?.args(["--feature-level", "8"])).await?;
-    let request = json!({ "name": "ci", "hosts": ["shop.example"] });
-    let refused = node.api.call(Method::POST, "/roo/v1/tokens", request.to_string()).await?;
-    ensure!(refused.status == 409 && refused.text().contains("feature-level"), "{refused:?}");
     Ok(())
 }

@@ -102,8 +102,7 @@ async fn each_start_follows_the_stored_choice_and_then_the_setting() -> Result<(
         node.stop().await?;
         node = start(&unset.clone().environment("ROO_API_LOCKED", setting)).await?;
         ensure!(is_locked(&node).await? == expected, "{command:?}, then ROO_API_LOCKED={setting}");
-        if expected {
-            // Releases up to 0.11.0 are locked only by this key.
+        if setting == "true" {
             until("the lock is stored", async || stored_lock(&node).await?.context("it is not")).await?;
         }
     }
@@ -119,7 +118,6 @@ async fn the_setting_unlocks_one_node_once_that_node_knows_its_cluster() -> Resu
     ensure!(refusal.status == 401 && refusal.text().contains("does not know yet"), "{refusal:?}");
 
     let locked = start(&starts[1].clone().default_lock()).await?;
-    until("the default is stored", async || stored_lock(&unlocked).await?.context("it is not")).await?;
     ensure!(is_locked(&locked).await? && !is_locked(&unlocked).await?);
     Ok(())
 }
@@ -239,7 +237,6 @@ async fn a_restore_brings_the_lock_and_never_removes_it() -> Result<()> {
     for (name, backup, overrides_setting) in [("c", &unlocked, false), ("d", &locked, true)] {
         let settings = Start::new(&context, name).secret()?;
         let mut node = start(&settings.clone().default_lock()).await?;
-        until("the default is stored", async || stored_lock(&node).await?.context("it is not")).await?;
         ok(&node, &["restore", backup]).await?;
         ensure!(is_locked(&node).await?, "{backup}");
 

@@ -126,21 +126,20 @@ async fn a_cluster_that_already_serves_such_labels_counts_as_told() -> Result<()
         let context = Context::new();
         let daemon = daemon(&context).await?;
 
-        // Level 8 stores no settings, so this leaves the store as 0.11.0 does.
-        let earlier = "--feature-level 8 --labels-from traefik --traefik-entrypoints none";
-        let mut node = start(&context, &daemon, earlier).await?;
+        // Roo's own labels need no settings, so this leaves the store as 0.11.0 does with Traefik's.
+        daemon.state().services[0] = service("shop", "shop.test", 1);
+        let mut node = start(&context, &daemon, "").await?;
         served_by(&node, "shop.test", 1).await?;
         node.stop().await?;
+        daemon.state().services[0]["Spec"]["Labels"] = traefik_labels("shop.test");
 
-        for (name, flags) in [("pinned", "--feature-level 8"), ("upgraded", "")] {
+        for (name, flags) in [("pinned", "--feature-level 9"), ("upgraded", "")] {
             let mut node = start(&context, &daemon, &format!("{flags} --labels-from traefik,nginx-proxy")).await?;
             has_applied_labels(&node, &daemon, name).await?;
             assert_eq!(ask(&node, "shop.test").await?, "1");
             // The labels of nginx-proxy are new to this cluster.
             answers(&node, "wiki.test", CLOSED).await?;
-            if flags.is_empty() {
-                has_stored_settings(&node).await?;
-            }
+            has_stored_settings(&node).await?;
             node.stop().await?;
         }
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::daemon::{Daemon, State, backends, isolated, service, task};
-use super::rules::{ALICE, answers, labelled};
+use super::rules::{answers, labelled};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::wait::until;
@@ -64,27 +64,22 @@ async fn the_worst_label_sets_are_refused_by_a_node_with_capped_memory() -> Resu
 }
 
 #[tokio::test]
-async fn at_feature_level_8_a_protected_rule_with_a_newer_field_is_closed() -> Result<()> {
+async fn at_feature_level_9_a_label_with_a_newer_value_is_refused() -> Result<()> {
     isolated(async {
         let context = Context::new();
-        backends([1, 2]).await?;
-        let labels = [
-            ("roo.path", "/admin"),
-            ("roo.auth.basic", ALICE),
-            ("roo.health.path", "/"),
-            ("roo.health.skip-standby", "true"),
-        ];
+        backends([1]).await?;
+        let labels = [("roo.origin.scheme", "https"), ("roo.certificate-key", "rsa3072")];
         let state = State {
-            services: vec![service("web", "shop.test", 1), labelled(service("admin", "shop.test", 1), &labels)],
+            services: vec![service("web", "shop.test", 1), labelled(service("admin", "admin.test", 1), &labels)],
             tasks: vec![task("web", 1), task("admin", 2)],
             ..State::default()
         };
         let daemon = Daemon::start(&context, "manager", state)?;
-        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "8"]).spawn().await?;
-        answers(&node, "shop.test", &[("/", false, "1"), ("/admin", true, "503")]).await?;
+        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "9"]).spawn().await?;
+        answers(&node, "shop.test", &[("/", false, "1")]).await?;
         until("the refusal is reported", async || {
             let conflicts = node.api.status().await?["swarm"]["conflicts"].to_string();
-            ensure!(conflicts.contains("needs feature level 9"), "{conflicts}");
+            ensure!(conflicts.contains("needs feature level 10"), "{conflicts}");
             Ok(())
         })
         .await

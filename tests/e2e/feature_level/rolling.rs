@@ -192,7 +192,6 @@ async fn a_pinned_cluster_rolls_back_with_what_the_new_release_wrote() -> Result
         host.restart(&roo_bin()).await?;
     }
 
-    // At the next level, the credential and the lease would be stored in a form that the old release cannot read.
     let node = &hosts[1].node;
     let route = json!({ "to": upstream.url(), "headers": { "request": { "set": { "x-api-token": CREDENTIAL } } } });
     until("the route is written", async || node.route("shop.test:http", &route.to_string()).await).await?;
@@ -261,18 +260,15 @@ async fn an_api_that_the_old_release_locked_stays_locked_on_both_releases() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the binary of the previous release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
-async fn the_first_upgraded_node_locks_the_old_nodes_also_for_a_rollback() -> Result<()> {
+async fn the_default_lock_holds_on_both_releases() -> Result<()> {
     let old = previous_release()?;
     let context = Context::new();
     let mut hosts = three_hosts(&context, &old).await?;
     for host in &mut hosts {
         host.start = host.start.clone().default_lock();
+        host.restart(&old).await?;
     }
-    all_answer_anonymous_reads_with(&hosts, 200).await?;
 
-    hosts[0].restart(&roo_bin()).await?;
     all_answer_anonymous_reads_with(&hosts, 401).await?;
-    // A linearizable read waits until the upgraded node has applied the lock that it stored.
-    ensure!(hosts[0].node.api.value("com.roo.api-lock").await?.is_some());
     stays_locked(&mut hosts, &old, &roo_bin()).await
 }

@@ -67,9 +67,9 @@ async fn write_fixture() -> Result<()> {
     paths.extend(write_level_9(&node, "late").await?);
     paths.push(write_level_10(&node, "late", "notify=http://127.0.0.1:9/a-credential-for-the-fixture").await?);
     expected["settings"] = stored_settings(&node).await?;
-    // The node has stored the default lock, which yields to the `ROO_API_LOCKED=false` of the tests.
+    // The default lock yields to the `ROO_API_LOCKED=false` of the tests.
     expected["is_locked"] = false.into();
-    paths.extend(["kv/com.roo.api-lock", "settings/changes"].map(str::to_owned));
+    paths.push("settings/changes".to_owned());
     for host in hosts {
         let (status, line) = serve(&node, &host).await?;
         expected["served"][host] = json!([status, line]);

@@ -138,7 +138,7 @@ async fn secrets_survive_a_rotation_and_a_restore_and_close_their_route_without_
 }
 
 #[tokio::test]
-async fn an_upstreams_credential_is_redacted_and_is_encrypted_once_all_nodes_can_read_it() -> Result<()> {
+async fn an_upstreams_credential_is_redacted() -> Result<()> {
     const KEY: &str = "kv/com.roo.host:a.test:http";
     let context = Context::new();
     let upstream = Upstream::serve(|request| {
@@ -149,22 +149,8 @@ async fn an_upstreams_credential_is_redacted_and_is_encrypted_once_all_nodes_can
     let set = json!({ "Authorization": "Bearer hunter2", "X-Env": "prod" });
     let route = json!({ "to": upstream.url(), "headers": { "request": { "set": set } } });
 
-    let plan = Start::new(&context, "node").secret()?;
-    let mut node = start(&plan.clone().args(["--feature-level", "8"])).await?;
+    let node = start(&Start::new(&context, "node").secret()?).await?;
     node.route("a.test:http", &route.to_string()).await?;
-    let version = async |node: &Node| {
-        let listed = read(&node.api, "kvs/com.roo.host:?meta=1").await?;
-        Ok::<_, anyhow::Error>(listed["results"]["com.roo.host:a.test:http"]["version"].clone())
-    };
-    ensure!(version(&node).await? == 1);
-    node.stop().await?;
-
-    let node = start(&plan).await?;
-    until("the route is written again", async || {
-        ensure!(version(&node).await? == 2);
-        Ok(())
-    })
-    .await?;
 
     let team = scoped(&node, "team", "com.roo.").await?;
     let mut seen = watched(&team).await?;

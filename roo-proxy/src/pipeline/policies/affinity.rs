@@ -25,8 +25,8 @@ struct Affinity {
 
 struct Cookie {
     name: String,
-    /// A token is valid for all rules of an origin. Earlier releases made it for the rule alone; that one is accepted too.
-    scopes: Arc<[Arc<str>; 2]>,
+    /// The origin. A token is valid for all of its rules.
+    scope: Arc<str>,
     /// What follows the value in `Set-Cookie`.
     http_attributes: String,
     https_attributes: String,
@@ -40,7 +40,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         let same_site = if settings.cors.as_ref().is_some_and(|cors| cors.credentials) { "None" } else { "Lax" };
         Cookie {
             name,
-            scopes: Arc::new([origin, entry.origin.clone()]),
+            scope: origin,
             http_attributes: format!("{age}; Path=/; HttpOnly; SameSite=Lax"),
             https_attributes: format!("{age}; Path=/; HttpOnly; SameSite={same_site}; Secure"),
         }
@@ -87,16 +87,15 @@ impl Policy for Affinity {
         let hash = self.hash_by.as_ref().and_then(|by| hash(context, by));
         let sticky = self.cookie.as_ref().and_then(|own| {
             let sent = own.sent(context.request);
-            (!sent.is_empty()).then(|| (sent, context.client.worker.shared.sticky_key.load_full(), own.scopes.clone()))
+            (!sent.is_empty()).then(|| (sent, context.client.worker.shared.sticky_key.load_full(), own.scope.clone()))
         });
         let standby_hash = self.cookie.as_ref().and_then(|own| own.standby_hash(context));
 
         if hash.is_some() || sticky.is_some() || standby_hash.is_some() {
             context.edits.affinity = Some(Rc::new(move |member: &Member| {
                 let identity = &member.instance.identity;
-                if let Some((sent, key, scopes)) = &sticky
-                    && let Some(rank) =
-                        identity.with_tokens(key, scopes, |own| sent.iter().position(|it| own.contains(it)))
+                if let Some((sent, key, scope)) = &sticky
+                    && let Some(rank) = identity.with_token(key, scope, |own| sent.iter().position(|it| it == own))
                 {
                     return Some(u64::MAX - rank as u64);
                 }
@@ -115,7 +114,7 @@ impl Policy for Affinity {
             return;
         }
         let key = context.client.worker.shared.sticky_key.load();
-        instance.identity.with_tokens(&key, &own.scopes, |[token, _]| {
+        instance.identity.with_token(&key, &own.scope, |token| {
             let attributes = if context.is_https() { &own.https_attributes } else { &own.http_attributes };
             if cookie(context.request, &own.name) != Some(token.as_bytes())
                 && let Ok(value) = HeaderValue::from_bytes(format!("{}={token}{attributes}", own.name).as_bytes())

@@ -29,7 +29,7 @@ pub struct FailureSummary {
     pub onset_age: Millis,
     /// Whether the route is `failing` by this node's requests and checks alone.
     pub has_high_share: bool,
-    /// Always true, since 0.11.0 reads it.
+    /// Always true. It holds a place in a positional message.
     pub is_ongoing: bool,
     /// Whether an instance was replaced or has come back since the last failure.
     pub is_outdated: bool,

@@ -297,9 +297,5 @@ async fn a_token_with_an_audience_needs_a_route_with_one() {
         for (aud, expected) in [Value::Null, json!("shop"), json!(["blog"])].into_iter().zip(expected) {
             assert_eq!(status(&show(&bench, &signer.token(json!({"aud": aud}))).await), expected, "{audience:?} {aud}");
         }
-
-        let route = json!({"to": "http://a", "auth": {"jwt": jwt}}).to_string();
-        let level = route.parse::<roo_route::Route>().unwrap().feature_level();
-        assert_eq!(level == 9, audience == Some("*"));
     }
 }

@@ -12,9 +12,6 @@ use crate::store::keys;
 pub(crate) struct Hosts(Vec<String>);
 
 impl Hosts {
-    /// The feature level from which all nodes can read a token that has hosts.
-    pub(crate) const LEVEL: u8 = 9;
-
     /// # Errors
     /// Names the first text that is neither a name nor a wildcard, such as `*`.
     pub(crate) fn parse(texts: &[String]) -> Result<Self, String> {

@@ -4,9 +4,6 @@
 //! 2. A node that has no state yet that it may serve is locked, because it may have missed that command.
 //! 3. `roo api unlock` unlocks all nodes, and `--api-locked=false` unlocks one node.
 //! 4. Otherwise the API is locked.
-//!
-//! Nodes of 0.11.0 are locked only while the key [`keys::API_LOCK`] exists. So a node that is locked by rule 4 stores
-//! that key with the value [`BY_DEFAULT`], which keeps the API locked on older members and after a rollback.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,14 +12,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use roo_kv::{Compare, Expect, Key, Op, ReadLevel, Revision, Status, Store, Test, Txn};
+use roo_kv::{Key, Op, ReadLevel, Revision, Status, Store, Txn};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::process::essential;
 use crate::store::keys;
 
-/// The value of [`keys::API_LOCK`] in a cluster whose administrator has neither locked nor unlocked the API.
+/// What 0.12.0 stores in [`keys::API_LOCK`] if the administrator has neither locked nor unlocked the API.
 pub(crate) const BY_DEFAULT: &[u8] = b"default";
 /// How long after the start a request without a token may wait for rule 2 to end. Without a leader, that takes 3 s.
 const START_HOLD: Duration = Duration::from_secs(5);
@@ -72,7 +69,7 @@ impl ApiLock {
         });
 
         essential::spawn_finite(Arc::clone(&lock).follow());
-        if !lock.is_unlocked_by_setting {
+        if setting == Some(true) {
             essential::spawn_finite(Arc::clone(&lock).store_at_start());
         }
         lock
@@ -126,7 +123,7 @@ impl ApiLock {
         let is_unlocked = read(&self.unlock_key)?.is_some();
         let is_locked = read(&self.lock_key)?.is_some_and(|entry| entry.value != BY_DEFAULT);
 
-        // An older member's `roo api lock` leaves the other key in place.
+        // The data may have both keys, since `roo api lock` of 0.11.0 left the other one in place.
         Some(match (is_locked, is_unlocked) {
             (true, _) => Choice::Locked,
             (false, true) => Choice::Unlocked,
@@ -174,13 +171,12 @@ impl ApiLock {
         }
     }
 
-    /// Stores the lock of `--api-locked`, or else the default, as soon as the cluster can.
+    /// Stores the lock of `--api-locked` as soon as the cluster can.
     async fn store_at_start(self: Arc<Self>) {
         let mut status = self.status.clone();
         while status.wait_for(Status::is_ready).await.is_ok() {
-            let is_pending = self.is_pending.load(Ordering::Acquire);
-            let stored = if is_pending { self.store_pending().await } else { self.store_default().await };
-            if stored.is_ok() {
+            // `roo api unlock` may have come first.
+            if !self.is_pending.load(Ordering::Acquire) || self.store_pending().await.is_ok() {
                 return;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -196,20 +192,6 @@ impl ApiLock {
         }
         self.is_pending.store(false, Ordering::Release);
         Ok(())
-    }
-
-    async fn store_default(&self) -> Result<(), roo_kv::Error> {
-        let both = [&self.lock_key, &self.unlock_key];
-        for key in both {
-            // Most starts then add nothing to the log.
-            if self.store.get(key, ReadLevel::Linearizable).await?.is_some() {
-                return Ok(());
-            }
-        }
-
-        let compare = both.map(|key| Compare { key: key.clone(), test: Test::Expect(Expect::Absent) }).to_vec();
-        let success = vec![put(&self.lock_key, BY_DEFAULT)];
-        self.store.txn(Txn { compare, success, failure: Vec::new() }).await.map(drop)
     }
 }
 

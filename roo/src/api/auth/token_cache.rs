@@ -53,7 +53,7 @@ pub(crate) struct Grant {
     /// Keys that begin with one of these may be written and deleted.
     #[serde(default)]
     pub(crate) write: Vec<String>,
-    /// Their routes may be read and written. Releases up to 0.11.0 refuse a token that has this field.
+    /// Their routes may be read and written.
     #[serde(default, skip_serializing_if = "Hosts::is_empty")]
     pub(crate) hosts: Hosts,
     /// Everything, also what concerns the node and the cluster.

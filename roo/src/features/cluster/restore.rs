@@ -201,6 +201,10 @@ mod tests {
             assert_eq!(found, (is_stale, [in_backup, otherwise]), "{}", String::from_utf8_lossy(&value));
         }
 
+        let lock_key = keys::api_lock();
+        assert_eq!(policy.existing(&lock_key, lock::BY_DEFAULT, true), Existing::Replace);
+        assert_eq!(policy.existing(&lock_key, b"true", true), Existing::Keep);
+
         let key: Key = "com.roo.domain:customer.test".parse().unwrap();
         for (source, expected) in
             [("ask", [Existing::Replace, Existing::Keep]), ("api", [Existing::Refuse, Existing::Refuse])]

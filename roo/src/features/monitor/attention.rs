@@ -159,8 +159,6 @@ impl Monitor {
 /// Sets the ID of one of a node's [own findings](Monitor::own_findings), which the node has not sent.
 fn with_restored_id(finding: Finding) -> Finding {
     match finding.check.parse() {
-        // Only nodes of 0.11.0 report this check here.
-        Ok(Check::Ingress) => super::doctor::with_relay_id(finding),
         Ok(Check::Setting) => finding.acceptable(None),
         // The other finding of this check, about a daemon that cannot be read, has no subject.
         Ok(Check::Docker) if finding.subject.is_some() => super::volumes::with_id(finding),
@@ -238,7 +236,7 @@ fn nodes(store: &Store, answers: &NodeResponses<Vec<Finding>>, has_quorum: bool)
         let finding = if let Some(reason) = error.stopped_store() {
             stopped_store(node, reason)
         } else if *error == roo_kv::CallError::Unsupported {
-            let message = format!("{node} runs a release before 0.11.0, so this node refuses it");
+            let message = format!("{node} runs a release before 0.12.0, so this node refuses it");
             Finding::new(Check::Node, Error, message, roo_kv::OLD_RELEASE_FIX)
         } else if calls::is_unsupported(error) {
             let message = format!("{node} is starting or runs an older release, so its figures are missing");

@@ -169,7 +169,7 @@ pub(crate) enum Selection {
     /// The rules that start with one of these.
     Prefixes(Vec<String>),
     Rule(String),
-    /// As `Prefixes`, and the rules of these hosts. Nodes below [`Hosts::LEVEL`] cannot decode it.
+    /// As `Prefixes`, and the rules of these hosts.
     PrefixesAndHosts(Vec<String>, Hosts),
 }
 

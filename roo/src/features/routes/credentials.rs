@@ -1,7 +1,6 @@
 //! The credentials that a route sends to its upstream, such as the value of a request header `Authorization`.
 //!
-//! They are redacted like the secret fields. They are encrypted from feature level [`LEVEL`] on, because earlier releases
-//! would not find them.
+//! They are redacted and encrypted like the secret fields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +16,6 @@ use crate::context::Context;
 use crate::store::vault::Vault;
 use crate::store::{envelope, keys, singleton};
 use crate::task;
-
-pub(crate) const LEVEL: u8 = 9;
 
 /// The fields that decide which server gets the credentials.
 const RECIPIENTS: [&str; 5] = ["to", "standby", "tls.ca", "tls.insecure", "health.port"];
@@ -106,8 +103,6 @@ pub(super) fn start_encrypting(context: &Context<'_>) {
 
 /// Returns after an error, and is then started again.
 async fn encrypt_stored(store: Store, vault: Arc<Vault>) {
-    store.feature_level_reached(LEVEL).await;
-
     let mut changes = store.watch(keys::ROUTE_PREFIX);
     'watch: while let Ok(batch) = changes.next().await {
         for event in batch.events {
@@ -181,6 +176,25 @@ mod tests {
         fill(&mut filled, original.clone(), false).expect("all are stored");
         restore(&mut document, credentials);
         assert_eq!([document, filled], [original.clone(), original]);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_credential_that_was_stored_in_plain_text_is_encrypted() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let secret = roo_kv::Secret::from_text("a secret that tests share").expect("a secret");
+        let store = crate::store::testing::start(dir.path(), secret).await;
+        let vault = Vault::new(store.clone(), None, false);
+
+        let key: Key = "com.roo.host:a.test:http".parse().expect("a key");
+        let plain = route("http://app", "Bearer hunter2").to_string();
+        store.put(key.clone(), plain.into(), PutOptions::default()).await.expect("a write");
+        let read = async || store.get(&key, roo_kv::ReadLevel::Linearizable).await.expect("a read").expect("a route");
+
+        encrypt(&store, &vault, &key, read().await).await.expect("a write");
+        let stored = read().await.value;
+        assert!(!String::from_utf8_lossy(&stored).contains("hunter2"));
+        assert!(value::decode(&vault, &key, &stored).expect("a route").to_json().contains("hunter2"));
+        store.shutdown().await;
     }
 
     #[test]

@@ -1,11 +1,8 @@
-//! The feature levels at which the routes from other proxies' labels get the fields `no_inherit` and `translated`.
+//! The feature level at which the routes from other proxies' labels get the field `translated`.
 
 use std::time::Duration;
 
 use roo_kv::Store;
-
-/// The first level that can store `no_inherit`.
-pub(crate) const NO_INHERIT: u8 = 9;
 
 /// See [`roo_proxy::RouteTable::set_labels_are_marked`].
 pub(crate) const LABELS_MARKED: u8 = 10;

@@ -27,7 +27,7 @@ enum Sealed {
 
 /// The value to store under `key`. With secrets it differs on each call, so compare the results of [`decode`].
 pub(crate) fn encode(vault: &Vault, key: &Key, route: &Route) -> Result<Bytes, SealError> {
-    let has_credentials = vault.feature_level() >= credentials::LEVEL && credentials::are_in(route);
+    let has_credentials = credentials::are_in(route);
     if !route.has_secrets() && !has_credentials {
         return Ok(route.to_json().into());
     }

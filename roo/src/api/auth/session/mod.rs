@@ -121,7 +121,7 @@ fn new_secret() -> Result<String, ApiError> {
 }
 
 /// What a cookie is bound to. One from the API port may have crossed the network unencrypted, so the dashboard host
-/// does not accept it. Releases up to 0.11.0 do not check the secret, so they must not accept it either.
+/// does not accept it.
 fn audience(client: Client) -> &'static str {
     if client.at_dashboard_host { "com.roo.session:host" } else { "com.roo.session:api/2" }
 }

@@ -3,7 +3,6 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use roo_route::NewField;
 use roo_route::files::SiteName;
 
 use super::Shared;
@@ -44,9 +43,6 @@ pub(crate) async fn add(
     }
 
     let hosts = Hosts::parse(&hosts).map_err(|error| ApiError::bad_request("bad-token", error))?;
-    if !hosts.is_empty() {
-        api.check_field("the token", NewField { name: "hosts", level: Hosts::LEVEL })?;
-    }
     for site in sites {
         let site = site.parse::<SiteName>().map_err(|error| ApiError::bad_request("bad-token", error.to_string()))?;
         read.push(keys::site_prefix(&site));

@@ -118,13 +118,9 @@ async fn call(command: &Command) -> Result<(), Failure> {
         Command::Add { name, host, read, write, site, admin, export, ttl, client } => {
             let sites: Vec<String> = site.iter().map(keys::site_prefix).collect();
             let [read, write] = [read, write].map(|prefixes| [&prefixes[..], &sites[..]].concat());
-            let mut wanted = json!({
-                "name": name, "read": read, "write": write, "admin": admin, "export": export, "ttl": ttl,
+            let wanted = json!({
+                "name": name, "hosts": host, "read": read, "write": write, "admin": admin, "export": export, "ttl": ttl,
             });
-            // A node of 0.11.0 refuses this field even if it is empty.
-            if !host.is_empty() {
-                wanted["hosts"] = json!(host);
-            }
 
             let answer = client.send(Method::POST, "/roo/v1/tokens", Bytes::from(wanted.to_string())).await?;
             client.print(&Response::parse(&answer)?, |TokenCreated { token, .. }| println!("{token}"));

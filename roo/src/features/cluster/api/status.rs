@@ -69,7 +69,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         nodes: nodes::rows(&status, &levels),
         routes: route_count(&api, &rights),
         route_warnings,
-        other_warnings: Some(other_warnings),
+        other_warnings,
         certificates: certificate_count(&api, &rights),
         certificate_problems: problems.len(),
         connections,

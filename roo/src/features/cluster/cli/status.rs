@@ -161,9 +161,7 @@ fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, attention
         let names = output::counted(status.certificate_problems, "name");
         lines.push(("warning", format!("{names} with a certificate problem; `roo cert ls` shows why")));
     }
-    lines.extend(
-        status.other_warnings.as_ref().unwrap_or(&status.route_warnings).iter().map(|text| ("warning", text.clone())),
-    );
+    lines.extend(status.other_warnings.iter().map(|text| ("warning", text.clone())));
     lines
 }
 

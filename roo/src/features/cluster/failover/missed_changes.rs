@@ -65,7 +65,6 @@ pub(super) fn serve(store: &Store, routes: &RouteCache) {
     });
 }
 
-/// Peers of 0.11.0 do not answer, and count as unreachable.
 pub(super) async fn ask(store: &Store, routes: &RouteCache) -> Missed {
     let responses = store.call_others(TOPIC, Bytes::from_static(b"null"), CALL_TIMEOUT).await;
     let peers = responses.into_iter().filter_map(|(_, response)| serde_json::from_slice(&response.ok()?).ok());

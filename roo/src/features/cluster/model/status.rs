@@ -58,8 +58,7 @@ pub(crate) struct Status {
     pub(crate) routes: usize,
     pub(crate) route_warnings: Vec<String>,
     /// `route_warnings` without the closed and paused routes, which have that in their status.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) other_warnings: Option<Vec<String>>,
+    pub(crate) other_warnings: Vec<String>,
     pub(crate) certificates: usize,
     /// The names whose certificate fails, waits for a rate limit, is revoked or expires.
     pub(crate) certificate_problems: usize,

@@ -137,12 +137,10 @@ fn a_share_is_never_more_open_than_another() {
 
 #[test]
 fn below_the_feature_level_rules_are_refused_and_nothing_is_opened() {
-    let new = "roo.accel-deny=x";
-    for (services, expected) in [
-        (&[("web", &[new][..])][..], &["web open"][..]),
-        (&[("web", &[new, ALICE])], &["web closed"]),
-        (&[("web", &[]), ("api", &["roo.path=/api", new, ALICE])], &["web open", "/api/ api closed"]),
-    ] {
+    let new = "roo.certificate-key=rsa3072";
+    for (services, expected) in
+        [(&[("web", &[new][..])][..], &["web open"][..]), (&[("web", &[new, ALICE])], &["web closed"])]
+    {
         let mut store = Store::new();
         assert!(apply(&mut store, &[("web", &[])], Some("node 7 lags")).is_empty());
         let told = apply(&mut store, services, Some("node 7 lags"));

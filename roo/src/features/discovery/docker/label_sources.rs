@@ -22,8 +22,8 @@ use crate::features::settings::record::Record;
 use crate::store::vault::{ReadError, Vault};
 use crate::store::{as_seen, keys, scan_all};
 
-/// When a write is tried again while the cluster has no quorum or a lower feature level. A new cluster reaches its level within
-/// moments, and a node that is stopped right after that must have stored its settings.
+/// When a write is tried again while the cluster has no quorum. A new cluster has one within moments, and a node that is stopped
+/// right after that must have stored its settings.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(5), factor: 2, longest: Duration::from_secs(1) };
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -181,10 +181,8 @@ impl SourceSettings {
             std::mem::take(&mut wanted.settings).write_to(&mut record.values);
             let Ok(txn) = record.to_txn(&self.vault) else { return false };
             txn
-        } else if self.store.feature_level() >= keys::level::LABEL_SETTINGS {
-            Txn { compare: vec![as_seen(&keys::settings(), None)], ..Txn::default() }
         } else {
-            return false;
+            Txn { compare: vec![as_seen(&keys::settings(), None)], ..Txn::default() }
         };
 
         let key = keys::label_settings();

@@ -30,11 +30,6 @@ pub(super) fn withhold_unsupported(desired_rules: &mut DesiredRules<'_>, lag: &L
         desired_rules.granted.values_mut().for_each(|desired| desired.route.translated = Defaulted::default());
     }
 
-    // Without its opt-out, a translated route asks for the login above it until the level rises. It would be withheld otherwise.
-    if lag.level < level::NO_INHERIT {
-        desired_rules.granted.values_mut().for_each(|desired| desired.route.no_inherit = Defaulted::default());
-    }
-
     let is_new = |desired: &DesiredRule<'_>| desired.route.feature_level() > lag.level;
     let refused: Vec<DesiredRule<'_>> =
         desired_rules.granted.extract_if(.., |_, desired| is_new(desired)).map(|(_, desired)| desired).collect();
@@ -44,8 +39,12 @@ pub(super) fn withhold_unsupported(desired_rules: &mut DesiredRules<'_>, lag: &L
         desired_rules.unclear.insert(desired.service);
 
         if desired.route.is_protected() {
-            let route =
+            let mut route =
                 desired.route.to_closed(format!("the labels of {} need a higher feature level", desired.service));
+            // A closed route keeps the settings of its origin, and the key type may be what needs the level.
+            if route.feature_level() > lag.level {
+                route.certificate_key = None;
+            }
             desired_rules.granted.insert(keys::rule(&desired.rule), DesiredRule { route, ..desired });
         }
     }

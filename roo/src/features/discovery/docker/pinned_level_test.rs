@@ -46,7 +46,7 @@ fn the_labels_of_each_earlier_release_need_no_higher_level() {
         let snapshot = Snapshot { services, ..Snapshot::default() };
         let stored = StoredRules::new();
         let mut desired = DesiredRules::of(SOURCE_PREFIX, &snapshot, &stored);
-        let lag = Lag { level, reason: format!("it needs a level above {level}") };
+        let lag = Lag { level: level.max(roo_kv::OLDEST_LEVEL), reason: format!("it needs a level above {level}") };
         withhold_unsupported(&mut desired, &lag);
         assert!(desired.conflicts.is_empty(), "{:#?}", desired.conflicts);
 

@@ -15,8 +15,6 @@ use crate::store::keys::{self, Access};
 pub(crate) fn shown(api: &Api, key: &Key, entry: &Entry) -> Bytes {
     match keys::access(key.as_str()) {
         Access::Ordinary => entry.value.clone(),
-        // A node of an earlier release would store the placeholder of a credential as its value.
-        Access::Route if api.store.feature_level() < credentials::LEVEL => value::redacted(&entry.value),
         Access::Route => value::without_credentials(&entry.value),
         Access::Reserved if key.as_str().starts_with(keys::INSTANCE_PREFIX) => entry.value.clone(),
         Access::Reserved => match key.as_str().strip_prefix(keys::CERTIFICATE_PREFIX) {

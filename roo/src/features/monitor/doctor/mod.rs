@@ -5,7 +5,6 @@ mod exposure;
 mod links;
 mod names;
 mod path;
-mod previous_release;
 mod published;
 mod relays;
 mod report;
@@ -23,7 +22,6 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::published::UnpublishedPort;
 pub(super) use self::published::read as read_published_ports;
-pub(super) use self::relays::with_id as with_relay_id;
 use self::report::Report;
 use super::accepted::Acceptances;
 use super::attention::Attention;
@@ -131,10 +129,7 @@ impl Results {
     }
 
     /// Adds the nodes' findings. All tasks of a service report the same ports and files, and each of those is added once.
-    fn add_once(&mut self, mut findings: Vec<Finding>) {
-        // A node of 0.11.0 reports some of them without an ID. The copy with an ID can be accepted, so it is added first.
-        findings.sort_by_key(|finding| finding.id.is_none());
-
+    fn add_once(&mut self, findings: Vec<Finding>) {
         for finding in findings {
             if !self.findings.iter().any(|known| known.is_same_problem(&finding)) {
                 self.findings.push(finding);
@@ -158,7 +153,6 @@ impl Results {
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     links::serve(monitor);
     report::serve(monitor);
-    previous_release::serve(monitor);
 }
 
 impl Monitor {
@@ -271,13 +265,12 @@ mod tests {
 
     #[test]
     fn a_finding_that_several_nodes_report_is_listed_once_with_its_id() {
-        let without_id =
-            Finding::new(Check::Port, Severity::Warning, "not published", "publish it").about("0.0.0.0:80");
-        let with_id = without_id.clone().acceptable(None);
+        let finding = Finding::new(Check::Port, Severity::Warning, "not published", "publish it").about("0.0.0.0:80");
+        let with_id = finding.acceptable(None);
         assert!(with_id.id.is_some());
 
         let mut results = Results::default();
-        results.add_once(vec![without_id, with_id.clone(), with_id.clone()]);
+        results.add_once(vec![with_id.clone(), with_id.clone()]);
         assert_eq!(results.findings, [with_id]);
     }
 }

@@ -89,17 +89,6 @@ impl Monitor {
     }
 }
 
-/// Derives the ID of a finding about a relay from its subject, which is `NODE/RELAY/WHAT`, or `NODE/WHAT` for the IPv6 relay.
-pub(in crate::features::monitor) fn with_id(finding: Finding) -> Finding {
-    let parts: Vec<&str> = finding.subject.iter().flat_map(|subject| subject.split('/')).collect();
-    let id = match parts[..] {
-        [node, _] => Check::Ingress.finding_id(Some(IPV6), Some(node)),
-        [node, relay, _] => Check::Ingress.finding_id(Some(relay), Some(node)),
-        _ => return finding,
-    };
-    finding.acceptable_as(id)
-}
-
 /// What the warning says about one kind of relay.
 struct Words {
     name: &'static str,

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_kv::{CallError, NodeId, Store};
+use roo_kv::Store;
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 
 use super::exposure::Exposure;
 use super::links::{self, Link};
-use super::{UnpublishedPort, previous_release, slow_disk};
+use super::{UnpublishedPort, slow_disk};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::{self, Node, NodeResponses};
 use crate::features::monitor::finding::{Finding, Severity, with_ids};
@@ -42,19 +42,13 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 }
 
 pub(super) async fn ask_all(store: &Store, probes_links: bool) -> NodeResponses<Report> {
-    calls::ask_each(store, TIMEOUT, |node, timeout| ask(store, node, probes_links, timeout)).await
-}
-
-async fn ask(store: &Store, node: NodeId, probes_links: bool, timeout: Duration) -> Result<Report, CallError> {
-    match calls::ask_json(store, node, TOPIC, &Request { probes_links }, timeout).await {
-        Err(CallError::UnknownTopic { .. }) => previous_release::ask(store, node, probes_links, timeout).await,
-        response => response,
-    }
+    let request = Request { probes_links };
+    calls::ask_each(store, TIMEOUT, |node, timeout| calls::ask_json(store, node, TOPIC, &request, timeout)).await
 }
 
 impl Report {
     /// Runs this node's checks.
-    pub(super) async fn of(monitor: Arc<Monitor>, probes_links: bool) -> Self {
+    async fn of(monitor: Arc<Monitor>, probes_links: bool) -> Self {
         // First, because the probes open descriptors.
         let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
         let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };

@@ -124,9 +124,6 @@ async fn add_reports(store: &Store, answers: &mut [(Node, Received)]) {
 }
 
 async fn ask(store: &Store, node: NodeId, question: &Question, timeout: Duration) -> Result<Received, CallError> {
-    let previous = (node::PREVIOUS_TOPIC, &question.to_selection());
-    let response =
-        calls::ask_or_previous::<NodeResponse, NodeResponse>(store, node, (node::TOPIC, question), previous, timeout)
-            .await?;
+    let response: NodeResponse = calls::ask(store, node, node::TOPIC, question, timeout).await?;
     Ok(Received { facts: response.into(), at: Instant::now() })
 }

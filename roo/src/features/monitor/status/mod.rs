@@ -69,9 +69,6 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, node::TOPIC, |monitor, question: Question| async move {
         node::NodeResponse::from(monitor.own_facts(&question).await)
     });
-    calls::serve(monitor, node::PREVIOUS_TOPIC, |monitor, scope: Selection| async move {
-        node::NodeResponse::from(monitor.own_facts(&Question { scope, rules: Rules::All }).await)
-    });
 }
 
 impl Rules {
@@ -395,6 +392,5 @@ mod tests {
     #[test]
     fn messages_match_their_samples() {
         crate::store::topic_samples::check::<Question, node::NodeResponse>(node::TOPIC);
-        crate::store::topic_samples::check::<Selection, node::NodeResponse>(node::PREVIOUS_TOPIC);
     }
 }

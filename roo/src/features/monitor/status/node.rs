@@ -13,15 +13,12 @@ use tokio::time::timeout;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::deployment::Deployment;
 use crate::features::monitor::finding::Finding;
-use crate::features::monitor::traffic::Ranking;
 use crate::features::monitor::{Monitor, Selection};
 use crate::model::check::Check;
 use crate::model::readiness::Problem;
 
 /// The question is a [`Question`] and the answer the [`NodeResponse`].
 pub(super) const TOPIC: &str = "node-facts/3";
-/// The topic of 0.11.0. The question is a [`Selection`], and the answer has [`Rules::All`] of it.
-pub(super) const PREVIOUS_TOPIC: &str = "node-facts/2";
 /// These two keep an answer below the size limit of calls. Rules are left out from the healthiest on.
 pub(crate) const ITEMS_MAX: usize = 200;
 const RULE_BYTES_MAX: usize = 750 << 10;
@@ -89,10 +86,9 @@ pub(crate) struct Seen {
     pub(crate) deployment: Option<Deployment>,
     /// An instance has responded, or Roo responds itself.
     pub(super) is_contacted: bool,
-    /// The recent requests and 5xx responses. Only nodes of 0.11.0 read them.
+    /// Nothing reads these three. They keep their places in the released message.
     pub(super) requests: u64,
     pub(super) errors: u64,
-    /// Always `None`. It keeps its place in the released message.
     pub(super) last_error: Option<(u16, String)>,
     /// A [`NodeResponse`] carries it separately.
     #[serde(skip)]
@@ -202,8 +198,8 @@ impl Seen {
             instance_error: own.instance_error.or(other.instance_error),
             deployment: own.deployment.max(other.deployment),
             is_contacted: own.is_contacted || other.is_contacted,
-            requests: own.requests.saturating_add(other.requests),
-            errors: own.errors.saturating_add(other.errors),
+            requests: 0,
+            errors: 0,
             last_error: None,
             recent: own.recent,
         };
@@ -254,10 +250,6 @@ impl Monitor {
         facts.set(errors.map(problem), |seen, it| seen.instance_error = Some(it));
         let contacted = control.contacted_routes(&selected).into_iter();
         facts.set(contacted.map(|rule| (rule, ())), |seen, ()| seen.is_contacted = true);
-        if matches!(question.rules, Rules::All) {
-            facts.set(self.own_scores(Ranking::Requests), |seen, count| seen.requests = count);
-            facts.set(self.own_scores(Ranking::Errors), |seen, count| seen.errors = count);
-        }
         if let Some(swarm) = &self.swarm {
             let deployments = swarm.deployments(false).await.by_rule.into_iter().map(|(rule, it)| (rule.into(), it));
             facts.set(deployments, |seen, it| seen.deployment = Some(it));

@@ -21,7 +21,7 @@ use crate::store::keys::{self, ROUTE_PREFIX};
 /// For more hosts, one scan of all routes is faster than a scan for each host.
 const HOST_SCANS_MAX: usize = 20;
 
-/// With `order`, the rows have their status. An empty `host` stands for all hosts, and nodes of 0.11.0 ignore it.
+/// With `order`, the rows have their status. An empty `host` stands for all hosts.
 async fn find(client: &ClientArgs, host: &str, search: &str) -> Result<Response<Vec<routes::Route>>, Failure> {
     client.get(&format!("/roo/v1/routes?order=rule&host={}&search={}", escape(host), escape(search))).await
 }
