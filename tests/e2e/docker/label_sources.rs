@@ -151,6 +151,37 @@ async fn a_cluster_that_already_serves_such_labels_counts_as_told() -> Result<()
 }
 
 #[tokio::test]
+async fn a_restored_backup_without_settings_counts_as_told() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let daemon = daemon(&context).await?;
+        let backup = context.path("backup").display().to_string();
+
+        // Roo's own labels need no settings, so this backup is like one of 0.11.0 with the labels of other proxies.
+        daemon.state().services[0] = service("shop", "shop.test", 1);
+        daemon.state().containers[0] = container("wiki", "wiki.test", 2);
+        let mut old = Start::new(&context, "old").secret()?.args(daemon.args()).spawn().await?;
+        served_by(&old, "shop.test", 1).await?;
+        served_by(&old, "wiki.test", 2).await?;
+        cli::ok(&old, &["backup", &backup]).await?;
+        old.stop().await?;
+
+        daemon.state().services[0]["Spec"]["Labels"] = traefik_labels("shop.test");
+        daemon.state().containers[0] = virtual_host("wiki", 2, json!({}));
+        let plan = Start::new(&context, "new").secret()?.args(daemon.args());
+        let new = plan.args(["--labels-from", "traefik,nginx-proxy"]).spawn().await?;
+        answers(&new, "shop.test", CLOSED).await?;
+        answers(&new, "wiki.test", CLOSED).await?;
+
+        cli::ok(&new, &["restore", &backup]).await?;
+        has_applied_labels(&new, &daemon, "restored").await?;
+        served_by(&new, "shop.test", 1).await?;
+        served_by(&new, "wiki.test", 2).await
+    })
+    .await
+}
+
+#[tokio::test]
 async fn what_level_9_has_stored_becomes_a_setting_of_the_cluster() -> Result<()> {
     isolated(async {
         let context = Context::new();

@@ -285,7 +285,12 @@ impl Plan {
                         fault: "the file contains records that do not belong in a backup".to_owned(),
                     });
                 }
-                match state::entry_of(key, value)? {
+
+                let found = state::entry_of(key, value)?;
+                if let Some((name, entry)) = &found {
+                    self.policy.inspect(name, &entry.value);
+                }
+                match found {
                     Some((name, value)) if self.is_foreign(name.as_str(), &value.value) => {
                         foreign += 1;
                         first_foreign.get_or_insert(name);

@@ -16,6 +16,9 @@ pub trait RestorePolicy: Send + Sync + 'static {
     /// What happens to an entry of the present state; `in_backup`: the backup has an entry with that key.
     fn existing(&self, key: &Key, value: &[u8], in_backup: bool) -> Existing;
 
+    /// Sees each entry of the backup before anything is written, also those that are left out.
+    fn inspect(&self, _key: &Key, _value: &[u8]) {}
+
     /// The largest backup that is restored, in bytes after decompression.
     fn bytes_max(&self) -> usize {
         usize::MAX

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use roo_discovery::Instance;
 use roo_kv::{Existing, Key, ReadLevel, RestorePolicy, Scan, Store};
 use tokio_util::sync::CancellationToken;
@@ -11,7 +12,9 @@ use tokio_util::sync::CancellationToken;
 use crate::api::auth::lock;
 use crate::context::problems::{Problems, TaskProblem};
 use crate::features::certs::status::{CertificateBook, is_imported};
-use crate::features::discovery::docker::{self, PLAIN_SOURCE_PREFIX, SOURCE_PREFIX as SWARM_SOURCE_PREFIX};
+use crate::features::discovery::docker::{
+    self, BackupLabels, PLAIN_SOURCE_PREFIX, SOURCE_PREFIX as SWARM_SOURCE_PREFIX,
+};
 use crate::features::routes::domains::Record;
 use crate::features::routes::{self};
 use crate::model::check::Check;
@@ -32,12 +35,17 @@ pub(crate) struct Policy {
     pub(crate) is_internal: bool,
     /// `--store-bytes`.
     pub(crate) store_bytes: usize,
+    pub(crate) labels: Mutex<BackupLabels>,
 }
 
 impl RestorePolicy for Policy {
     /// A cluster may have exceeded its quota, so a restore may too.
     fn bytes_max(&self) -> usize {
         self.store_bytes.saturating_mul(2)
+    }
+
+    fn inspect(&self, key: &Key, value: &[u8]) {
+        self.labels.lock().add(&self.vault, key, value);
     }
 
     /// Addresses of tasks and containers are left out: in the new cluster they may belong to other services.
@@ -186,6 +194,7 @@ mod tests {
             vault: Arc::new(Vault::new(store.clone(), None, false)),
             is_internal: false,
             store_bytes: 1 << 20,
+            labels: Mutex::default(),
         };
 
         let key: Key = "com.roo.host:shop.test:https".parse().unwrap();

@@ -8,6 +8,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::TryStreamExt;
+use parking_lot::Mutex;
 use roo_kv::{RestoreError, RestoreOptions};
 use serde::Deserialize;
 
@@ -55,12 +56,22 @@ pub(crate) async fn restore(
         without_sealed: options.without_sealed,
     };
     let pieces = body.into_data_stream().map_err(std::io::Error::other);
-    let policy = Policy {
+    let policy = Arc::new(Policy {
         vault: api.vault.clone(),
         is_internal: api.authority == roo_acme::Authority::Internal,
         store_bytes: api.store_bytes,
-    };
-    let outcome = api.store.restore(pieces, options, Arc::new(policy)).await.map_err(not_restored)?;
+        labels: Mutex::default(),
+    });
+    let outcome = api.store.restore(pieces, options, policy.clone()).await.map_err(not_restored)?;
+
+    let labels = std::mem::take(&mut *policy.labels.lock());
+    if let Err(error) = labels.store_consent(&api.store).await {
+        tracing::warn!(
+            error,
+            "cannot store which routes from labels the backup served; `roo doctor` lists the closed ones"
+        );
+    }
+
     let restored = Restored {
         ok: OK,
         revision: outcome.revision.0,

@@ -3,12 +3,12 @@
 //! A node stores its settings once after its start. So a later deployment that forgets them neither removes the sites of Traefik
 //! or nginx-proxy, nor serves them without the middlewares of their entry points.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{Consent, LabelFeed, LabelSources, OtherProxy, Snapshot};
-use roo_kv::{Entry, Error, Op, ReadLevel, Revision, Store, Txn};
+use roo_kv::{Entry, Error, Key, Op, ReadLevel, Revision, Store, Txn};
 use roo_route::RuleKey;
 use roo_util::Backoff;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,9 @@ struct Stored {
     settings: LabelSettings,
     /// The proxies whose sites are published without a setting, since an earlier release had published them.
     published: BTreeSet<OtherProxy>,
+    /// See [`BackupLabels::open_routes`]. It is kept until the watchers have shown which proxies those routes come from.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    restored: BTreeMap<String, String>,
 }
 
 impl Stored {
@@ -44,6 +47,58 @@ impl Stored {
             |it| serde_json::from_slice(&it.value).map_err(|error| error.to_string()),
         )
     }
+}
+
+/// What a backup says about labels.
+///
+/// A backup of 0.11.0 or earlier has no [`Stored`]. Its open routes then count as the user's consent, as in an upgrade. The nodes
+/// cannot find that out afterwards: a restore leaves out the routes of containers, and the watchers close those of services.
+#[derive(Default)]
+pub(crate) struct BackupLabels {
+    has_settings: bool,
+    /// The key of each open route from labels, with its service.
+    open_routes: BTreeMap<String, String>,
+}
+
+impl BackupLabels {
+    /// Takes one entry of the backup.
+    pub(crate) fn add(&mut self, vault: &Vault, key: &Key, value: &[u8]) {
+        self.has_settings |= key.as_str() == keys::LABEL_SETTINGS;
+        if key.as_str().starts_with(keys::ROUTE_PREFIX)
+            && let Some(service) = service_of_open_route(vault, key, value)
+        {
+            self.open_routes.insert(key.as_str().to_owned(), service);
+        }
+    }
+
+    /// Passes the open routes on to all nodes. Call it after the restore.
+    pub(crate) async fn store_consent(self, store: &Store) -> Result<(), String> {
+        if self.has_settings || self.open_routes.is_empty() {
+            return Ok(());
+        }
+
+        // Each node stores its own settings under the same key after a restore, so the write may need several attempts.
+        let key = keys::label_settings();
+        loop {
+            let entry = store.get(&key, ReadLevel::Linearizable).await.map_err(|error| error.to_string())?;
+            let stored = Stored { restored: self.open_routes.clone(), ..Stored::parse(entry.as_ref())? };
+
+            let compare = vec![as_seen(&key, entry.map(|entry| entry.mod_revision))];
+            let success = vec![Op::Put { key: key.clone(), value: json!(stored).to_string().into(), lease: None }];
+            let txn = Txn { compare, success, ..Txn::default() };
+            if store.txn(txn).await.map_err(|error| error.to_string())?.succeeded {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The service or container whose labels a stored route comes from. `None` also if the route is closed.
+fn service_of_open_route(vault: &Vault, key: &Key, stored: &[u8]) -> Option<String> {
+    let source = value::source(stored)?;
+    let service = source.strip_prefix(SOURCE_PREFIX).or_else(|| source.strip_prefix(PLAIN_SOURCE_PREFIX))?;
+    let is_open = value::decode(vault, key, stored).ok()?.settings().closed.is_none();
+    is_open.then(|| service.to_owned())
 }
 
 /// Feeds the watchers, and stores the settings.
@@ -57,7 +112,7 @@ pub(super) struct SourceSettings {
     /// Whether this process has stored its own settings. Nodes with different ones must not overwrite each other for ever.
     has_stored_own: bool,
     /// See [`Consent::published`].
-    published_rules: Arc<BTreeSet<(String, RuleKey)>>,
+    published_rules: BTreeSet<(String, RuleKey)>,
     /// The proxies that those rules come from, as far as the watchers have shown.
     published: BTreeSet<OtherProxy>,
 }
@@ -72,7 +127,7 @@ impl SourceSettings {
             trusts_proxies: !config.trusted_proxies.is_empty(),
             sources: watch::Sender::new(None),
             has_stored_own: false,
-            published_rules: Arc::default(),
+            published_rules: BTreeSet::new(),
             published: BTreeSet::new(),
         }
     }
@@ -86,7 +141,7 @@ impl SourceSettings {
         self.wait_for_replay().await;
         let mut changes = self.store.watch(keys::LABEL_SETTINGS);
         let mut record_changes = self.store.watch(keys::SETTINGS);
-        self.published_rules = Arc::new(self.rules_of_earlier_release().await?);
+        self.published_rules = self.rules_of_earlier_release().await?;
 
         let mut failures: u32 = 0;
         loop {
@@ -98,7 +153,8 @@ impl SourceSettings {
             failures = if is_settled { 0 } else { failures.saturating_add(1) };
 
             let [services, containers] = &mut snapshots;
-            let has_unknown_rules = !self.published_rules.is_empty();
+            let has_unknown_rules =
+                self.sources.borrow().as_ref().is_some_and(|sources| !sources.consent.published.is_empty());
             tokio::select! {
                 batch = changes.next() => match batch {
                     // A restore has replaced what this node stored.
@@ -131,11 +187,7 @@ impl SourceSettings {
 
         let routes = scan_all(&self.store, keys::ROUTE_PREFIX, ReadLevel::Stale).await?;
         let published = routes.iter().filter(|(_, entry)| entry.mod_revision < since).filter_map(|(key, entry)| {
-            let source = value::source(&entry.value)?;
-            let service = source.strip_prefix(SOURCE_PREFIX).or_else(|| source.strip_prefix(PLAIN_SOURCE_PREFIX))?;
-            let is_closed = value::decode(&self.vault, key, &entry.value).ok()?.settings().closed.is_some();
-            let rule = keys::rule_of(key.as_str()).filter(|_| !is_closed)?;
-            Some((service.to_owned(), rule))
+            Some((service_of_open_route(&self.vault, key, &entry.value)?, keys::rule_of(key.as_str())?))
         });
         Ok(published.collect())
     }
@@ -201,7 +253,9 @@ impl SourceSettings {
             OtherProxy::NginxProxy => sources.is_nginx_proxy_public,
         };
         let awaited = proxies(&sources).into_iter().filter(|proxy| !is_told(proxy)).collect();
-        sources.consent = Consent { awaited, published: self.published_rules.clone() };
+        let restored = stored.restored.iter().filter_map(|(key, service)| Some((service.clone(), keys::rule_of(key)?)));
+        let published = self.published_rules.iter().cloned().chain(restored).collect();
+        sources.consent = Consent { awaited, published: Arc::new(published) };
         sources.has_dns_01 = self.has_dns_01;
 
         let before = self.sources.borrow().clone();
@@ -217,8 +271,13 @@ impl SourceSettings {
     fn to_store(&self, stored: &Stored) -> Result<Stored, String> {
         let settings = if self.has_stored_own { stored.settings.clone() } else { self.own.or(&stored.settings) };
         // After `--labels-from none`, a proxy that is turned on again needs the user's consent again.
-        let published = &(&stored.published | &self.published) & &proxies(&settings.sources()?);
-        Ok(Stored { settings, published })
+        let read = proxies(&settings.sources()?);
+        let published = &(&stored.published | &self.published) & &read;
+
+        // Without `--labels-from`, another node may be about to store it.
+        let is_decided = settings.labels_from.is_some() && published == read;
+        let restored = if is_decided { BTreeMap::new() } else { stored.restored.clone() };
+        Ok(Stored { settings, published, restored })
     }
 }
 

@@ -60,6 +60,7 @@ pub(crate) use desired_rules::{Conflict, DesiredRules, StoredRules};
 pub(crate) use document::rule as rule_of;
 use images::Images;
 pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, awaited_after, container_host, is_awaited};
+pub(crate) use label_sources::BackupLabels;
 use label_sources::SourceSettings;
 pub(crate) use local::Local;
 pub(crate) use origins::{Near, own_tasks};
