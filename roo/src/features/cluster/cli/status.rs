@@ -87,7 +87,7 @@ fn remote_labels<'a>(status: &Status, attention: &'a Findings) -> Vec<&'a Findin
 fn render(status: &Status, problems: &Problems, attention: &Findings) -> String {
     let mut lines = overview_lines(status);
     lines.extend(problem_lines(status, problems, attention));
-    lines.extend(error_lines(status, problems, attention, &lines));
+    lines.extend(error_lines(status, problems, attention));
     let voters = output::counted(status.voters.len(), "voter");
     let learners = output::counted(status.learners.len(), "learner");
     lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
@@ -165,10 +165,10 @@ fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, attention
     lines
 }
 
-/// A line for each error of the attention list that the `printed` lines do not show.
-fn error_lines(status: &Status, problems: &Problems, attention: &Findings, printed: &[Line<'_>]) -> Vec<Line<'static>> {
+/// A line for each error of the attention list that no other line shows.
+fn error_lines(status: &Status, problems: &Problems, attention: &Findings) -> Vec<Line<'static>> {
     let errors = attention.findings.iter().filter(|it| it.severity == Severity::Error);
-    let errors: Vec<&Finding> = errors.filter(|error| !is_shown(error, status, problems, printed)).collect();
+    let errors: Vec<&Finding> = errors.filter(|error| !is_shown(error, status, problems)).collect();
     let mut lines: Vec<Line<'_>> = errors.iter().map(|it| ("error", format!("{}; {}", it.message, it.fix))).collect();
 
     let is_cut = |error: &&Finding| errors.iter().filter(|it| it.check == error.check).count() == PER_CHECK_MAX;
@@ -178,25 +178,25 @@ fn error_lines(status: &Status, problems: &Problems, attention: &Findings, print
     lines
 }
 
-/// Whether another line has the error, perhaps in other words. In doubt, an error is printed twice.
-fn is_shown(error: &Finding, status: &Status, (routes, omitted): &Problems, printed: &[Line<'_>]) -> bool {
-    if printed.iter().any(|(_, text)| text.contains(&error.message)) {
-        return true;
-    }
-    // Every node prints the cluster's failover, which the attention list has as "node X reports that" and the same text.
-    if error.check == Check::Failover {
-        return printed.iter().any(|(name, text)| *name == "failover" && error.message.ends_with(text));
-    }
-
+/// Whether another line is about the error's check and subject. In doubt, an error is printed twice.
+fn is_shown(error: &Finding, status: &Status, (routes, omitted): &Problems) -> bool {
     let Some(subject) = &error.subject else {
         return error.check == Check::Quorum && status.waiting_for.is_some();
     };
+
     let view = status.swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
+    let lacks_certificate = |(rule, route): &(String, RouteStatus)| {
+        route.state == "no-certificate" && rule.split_once(':').is_some_and(|(host, _)| host == subject)
+    };
     match error.check.parse() {
         _ if error.row().about == About::Route => *omitted > 0 || routes.iter().any(|(rule, _)| rule == subject),
+        // `problem_lines` prints all of these.
+        Ok(Check::Label | Check::Setting) => true,
+        Ok(Check::Certificate) => routes.iter().any(lacks_certificate),
+        Ok(Check::Failover) => status.dns_failover.iter().any(|it| it.subject() == *subject),
         Ok(Check::Port) => status.ports.failed.iter().any(|port| port.address == *subject),
-        Ok(Check::Label) => view.is_some_and(|view| view.conflicts.iter().any(|it| it.service == *subject)),
         Ok(Check::Service) => view.is_some_and(|view| view.outages.iter().any(|it| it.service == *subject)),
+        Ok(Check::Deployment) => view.is_some_and(|view| view.failed_updates.iter().any(|it| it.service == *subject)),
         _ => false,
     }
 }
@@ -276,6 +276,33 @@ mod tests {
             assert!(text.contains(part), "{text}");
         }
         assert!(!text.contains("leader:") && text.contains("13 more routes"), "{text}");
+    }
+
+    #[test]
+    fn an_error_is_left_out_by_its_check_and_subject_whatever_its_words() {
+        let status = json!({
+            "dns_failover": [{ "name": "a.test", "address": "192.0.2.1", "withdrawn": true, "message": "it failed" }],
+            "swarm": { "failed_updates": [{ "service": "shop", "message": "it failed", "down": true }] },
+        });
+        let status: Status = serde_json::from_value(status).expect("a status");
+        let route = json!({ "state": "no-certificate", "level": "error", "cause": "it failed" });
+        let problems = (vec![("a.test:https".to_owned(), serde_json::from_value(route).expect("a status"))], 0);
+
+        for (check, shown, other) in [
+            (Check::Failover, "a.test=192.0.2.1", "a.test=192.0.2.2"),
+            (Check::Deployment, "shop", "blog"),
+            (Check::Certificate, "a.test", "b.test"),
+        ] {
+            let error = |subject: &str, message: &str| Finding {
+                subject: Some(subject.to_owned()),
+                ..Finding::new(check, Severity::Error, message, "fix it")
+            };
+            let attention = Findings::from(vec![error(shown, "other words"), error(other, "it failed")]);
+
+            let text = render(&status, &problems, &attention);
+            let errors: Vec<&str> = text.lines().filter(|line| line.starts_with("error:")).collect();
+            assert_eq!(errors, ["error:        it failed; fix it"], "{check}");
+        }
     }
 
     #[test]
