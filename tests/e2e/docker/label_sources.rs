@@ -128,7 +128,7 @@ async fn a_cluster_that_already_serves_such_labels_counts_as_told() -> Result<()
 
         // Roo's own labels need no settings, so this leaves the store as 0.11.0 does with Traefik's.
         daemon.state().services[0] = service("shop", "shop.test", 1);
-        let mut node = start(&context, &daemon, "").await?;
+        let mut node = start(&context, &daemon, "--feature-level 9").await?;
         served_by(&node, "shop.test", 1).await?;
         node.stop().await?;
         daemon.state().services[0]["Spec"]["Labels"] = traefik_labels("shop.test");
