@@ -19,7 +19,7 @@ use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::fpm::Fpm;
 use crate::support::https::Https;
-use crate::support::page::blocks;
+use crate::support::page::{Block, blocks};
 use crate::support::ports::free_address;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
@@ -56,9 +56,13 @@ async fn every_recipe_works_as_a_file_and_as_labels() -> Result<()> {
     let sections: Vec<&str> =
         page.split("\n## ").skip(1).filter(|section| !section.starts_with(WITHOUT_ROUTES)).collect();
     ensure!(sections.len() >= 10, "{PAGE} has only {} recipes", sections.len());
-    for section in sections {
+    for section in &sections {
         let title = section.lines().next().unwrap_or_default();
-        let forms: Vec<_> = blocks(section)?.into_iter().filter(|block| block.fence == "yaml").collect();
+        let mut forms = yaml_blocks(section)?;
+        // A recipe that only changes Roo's settings links to the first one for its routes.
+        if section.contains("](#proxy-a-port)") {
+            forms.extend(yaml_blocks(sections[0])?);
+        }
         let [file, labels] = &forms[..] else { bail!("{title}: expected a file and labels") };
 
         std::fs::write(&path, stand_ins.fill(&file.body)?)?;
@@ -74,6 +78,10 @@ async fn every_recipe_works_as_a_file_and_as_labels() -> Result<()> {
         ensure!(difference.status.success(), "{title}: the labels differ from the file:\n{}", cli::text(&difference));
     }
     Ok(())
+}
+
+fn yaml_blocks(section: &str) -> Result<Vec<Block>> {
+    Ok(blocks(section)?.into_iter().filter(|block| block.fence == "yaml").collect())
 }
 
 /// The report of `roo check`, which must have no warning.
