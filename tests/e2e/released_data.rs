@@ -47,7 +47,7 @@ macro_rules! versions {
     )*};
 }
 
-versions!(v1, v2, v3, v4, v5, v6, v7, v8, v9);
+versions!(v1, v2, v3, v4, v5, v6, v7, v8, v9, v10);
 
 async fn open_directory(version: &str) -> Result<()> {
     let (context, fixture) = (Context::new(), Fixture::open(version)?);
