@@ -3,7 +3,7 @@
 //! hickory's `Message` needs all its records in advance, and searches for each name to compress it. All answers have the name of
 //! the question, so they are written here with a pointer to that.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use hickory_proto::op::{Header, Message};
 use hickory_proto::rr::{DNSClass, RData};
@@ -15,6 +15,8 @@ use super::zone::{self, TTL};
 const QUESTION_OFFSET: u16 = 12;
 /// The two highest bits mark a name as a pointer to an earlier one (RFC 1035, 4.1.4).
 const POINTER: u16 = 0xc000;
+/// In an answer, the target follows the pointer, the type, class, TTL and length, and the priority, weight and port.
+const SRV_TARGET_OFFSET: usize = 18;
 
 /// Encodes `response` with as many `answers` as fit, and the addresses of SRV targets if all of them fit too.
 ///
@@ -31,7 +33,8 @@ pub(super) fn encode(
     let edns = bytes.split_off(usize::from(QUESTION_OFFSET) + question_bytes);
     let bytes_max = bytes_max - edns.len();
 
-    let mut targets = BTreeSet::new();
+    // Each with the offset of its name.
+    let mut targets = BTreeMap::new();
     let mut is_complete = true;
     for data in answers {
         let start = bytes.len();
@@ -44,15 +47,20 @@ pub(super) fn encode(
         }
         header.counts.answers += 1;
         if let RData::SRV(srv) = data {
-            targets.insert(srv.target);
+            targets.entry(srv.target).or_insert(start + SRV_TARGET_OFFSET);
         }
     }
     header.metadata.truncation = marks_truncation && !is_complete;
 
     let answers_end = bytes.len();
     let mut addresses = 0;
-    for (target, data) in targets.iter().filter(|_| is_complete).filter_map(|it| Some((it, zone::address_of(it)?))) {
-        let appended = append(&mut bytes, target).and_then(|()| append_record(&mut bytes, &data));
+    for (target, offset) in targets.iter().filter(|_| is_complete) {
+        let Some(data) = zone::address_of(target) else { continue };
+        let name = match u16::try_from(*offset).ok().filter(|offset| offset & POINTER == 0) {
+            Some(offset) => append(&mut bytes, &(POINTER | offset)),
+            None => append(&mut bytes, target),
+        };
+        let appended = name.and_then(|()| append_record(&mut bytes, &data));
         addresses += 1;
         if appended.is_none() || bytes.len() > bytes_max {
             bytes.truncate(answers_end);
@@ -137,8 +145,9 @@ mod tests {
 
     #[test]
     fn the_addresses_of_targets_are_sent_only_if_all_fit() {
-        for (instances, addresses) in [(3, 3), (10, 0)] {
+        for (instances, addresses) in [(8, 8), (10, 0)] {
             let (response, _) = respond(service, instances, 512);
+            assert!(response.additionals.iter().all(|it| zone::address_of(&it.name).as_ref() == Some(&it.data)));
             assert!(!response.metadata.truncation);
             assert_eq!((response.answers.len(), response.additionals.len()), (usize::from(instances), addresses));
         }
