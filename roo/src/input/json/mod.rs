@@ -146,6 +146,11 @@ fn without_comments(text: &str) -> Result<String, JsonError> {
             position(text, slash)
         )));
     }
+
+    // The line breaks inside `/* */` were replaced too.
+    for (offset, line_break) in text.match_indices('\n') {
+        plain.replace_range(offset..=offset, line_break);
+    }
     Ok(plain)
 }
 
