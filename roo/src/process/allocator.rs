@@ -12,11 +12,12 @@ use tikv_jemalloc_ctl::{Access, Error, Name, arenas};
 /// - `calloc_madvise_threshold`: sled's page tables (6 MiB, nearly empty) are not zeroed by writing to them. Below 2 MiB,
 ///   writing is faster for buffers that are used in full, such as those of Brotli.
 /// - `cache_oblivious`: otherwise each socket buffer of 16 KiB starts at a random offset, and so takes five pages instead of four.
+/// - `tcache_gc_incr_bytes`: by default a thread considers trimming its cache after every 64 KiB, so for each larger response.
 // SAFETY: jemalloc declares `malloc_conf` as a weak `const char *`; this is a thin pointer to a NUL-terminated string.
 #[expect(unsafe_code, reason = "the only way to configure jemalloc that `cargo install` keeps")]
 #[unsafe(export_name = "malloc_conf")]
-static MALLOC_CONF: &[u8; 147] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000,\
-    thp:never,calloc_madvise_threshold:2097152,cache_oblivious:false\0";
+static MALLOC_CONF: &[u8; 176] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000,\
+    thp:never,calloc_madvise_threshold:2097152,cache_oblivious:false,tcache_gc_incr_bytes:4194304\0";
 
 /// Reads or writes the decay time of an arena, or with `None` that of arenas that are created later.
 #[expect(unsafe_code, reason = "tikv-jemalloc-ctl has no typed key for the decay time")]
