@@ -1,6 +1,6 @@
 //! What is wrong with the served routes and policies together. Writes, `roo status` and `roo doctor` show it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 
 use roo_kv::Key;
@@ -172,23 +172,28 @@ impl State {
             return Vec::new();
         }
 
-        // A wildcard route does not serve a name that the policy protects, so it may have a finding too.
-        let names = self.table.hosts_of(name).into_iter().flat_map(|hosts| hosts.names());
+        let mut all = self.exception_warnings(Some(&Vec::from_iter(self.table.hosts_affected_by(name)))).await;
+        all.extend(self.table_findings_of_policies(&[name]));
+        all.retain(|finding| finding.policy.as_ref() == Some(name) && !self.is_accepted(finding));
+        all
+    }
+
+    /// The [`State::table_findings`] that these policies cause. It looks only at the hosts that they are for.
+    pub(super) fn table_findings_of_policies(&self, policies: &[&PolicyName]) -> Vec<RouteFinding> {
+        // A wildcard route does not serve a name that a policy protects, so it may have a finding too.
+        let names = policies.iter().filter_map(|name| self.table.hosts_of(name)).flat_map(|hosts| hosts.names());
         let wildcards: Vec<HostPattern> =
             names.filter_map(|name| format!("*.{}", name.parent()?).parse().ok()).collect();
-        let mut hosts = self.table.hosts_affected_by(name);
-        hosts.extend(&wildcards);
-        let hosts = Vec::from_iter(hosts);
+        let affected = policies.iter().flat_map(|name| self.table.hosts_affected_by(name));
+        let hosts: BTreeSet<&HostPattern> = affected.chain(&wildcards).collect();
 
         let of_hosts = hosts.iter().flat_map(|host| self.table.findings(Some(host)));
         let of_rules = of_hosts.chain(self.login_findings(&self.rules_of_hosts(hosts.iter().copied())));
-        let of_rules: Vec<RuleFinding> = of_rules.filter(|finding| self.reserved(&finding.key).is_none()).collect();
+        let of_rules = of_rules.filter(|finding| self.reserved(&finding.key).is_none()).map(RouteFinding::from);
 
-        let mut all = self.exception_warnings(Some(&hosts)).await;
-        all.extend(self.table.findings_of_policy(name).into_iter().map(RouteFinding::from));
-        all.extend(of_rules.into_iter().map(RouteFinding::from));
-        all.retain(|finding| finding.policy.as_ref() == Some(name) && !self.is_accepted(finding));
-        all
+        let of_items = policies.iter().flat_map(|name| self.table.findings_of_policy(name)).map(RouteFinding::from);
+        let is_caused = |finding: &RouteFinding| finding.policy.as_ref().is_some_and(|name| policies.contains(&name));
+        of_items.chain(of_rules).filter(is_caused).collect()
     }
 
     pub(super) fn is_accepted(&self, finding: &RouteFinding) -> bool {

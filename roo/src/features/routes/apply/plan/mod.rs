@@ -157,8 +157,8 @@ fn change(kind: EntryKind, name: &impl ToString, action: Action, old: &Value, ne
     EntryChange { kind, name: name.to_string(), action: action.name().to_owned(), fields: diff::fields(old, new) }
 }
 
-fn writes_a_policy(steps: &[Step]) -> bool {
-    steps.iter().any(|step| step.change.kind == EntryKind::Policy)
+fn written_policies(steps: &[Step]) -> Vec<PolicyName> {
+    steps.iter().filter_map(|step| change::policy_of(&step.key)).collect()
 }
 
 pub(super) fn put(key: Key, value: bytes::Bytes) -> Op {

@@ -7,7 +7,7 @@ use roo_route::RuleKey;
 use roo_route::policy::PolicyName;
 use serde_json::Value;
 
-use super::{Plan, Planner, writes_a_policy};
+use super::{Plan, Planner, written_policies};
 use crate::features::routes::apply::current::Owner;
 use crate::features::routes::apply::model::EntryKind;
 use crate::features::routes::change::checks::Permissions;
@@ -97,15 +97,15 @@ impl Planner<'_> {
         warnings
     }
 
-    /// A written policy with `hosts` may cause findings on any route.
+    /// The findings that the written policies cause, also on routes that the apply does not write.
     fn warnings_of_host_policies(&self, state: &State) -> Vec<String> {
-        if !writes_a_policy(&self.draft.steps) || state.table.policies_with_hosts().next().is_none() {
+        if state.table.policies_with_hosts().next().is_none() {
             return Vec::new();
         }
 
-        let findings = state.table_findings().into_iter();
-        let caused = findings
-            .filter(|it| it.policy.is_some() && it.is_shown(|key| self.input.caller.permissions().may_read(key)));
+        let policies = written_policies(&self.draft.steps);
+        let findings = state.table_findings_of_policies(&Vec::from_iter(&policies)).into_iter();
+        let caused = findings.filter(|it| it.is_shown(|key| self.input.caller.permissions().may_read(key)));
         caused.take(WARNINGS_MAX).map(|finding| finding.to_string()).collect()
     }
 }
@@ -124,12 +124,14 @@ impl Plan {
         }
     }
 
-    /// Adds the warnings about what the steps open. A written policy may change any route.
+    /// Adds the warnings about what the steps open. A written policy may change the routes that it was or is for.
     pub(in crate::features::routes::apply) async fn warn_of_openings(&mut self, caller: &dyn Permissions) {
         let mut rules: Vec<RuleKey> = self.steps.iter().filter_map(|step| keys::rule_of(step.key.as_str())).collect();
-        if writes_a_policy(&self.steps) {
-            rules.extend(self.effects.after.rules().filter(|rule| caller.may_read(&keys::rule(rule))));
-        }
+        let policies = written_policies(&self.steps);
+        let tables = [&self.effects.before.table, &self.effects.after.table];
+        let hosts = policies.iter().flat_map(|name| tables.map(|table| table.hosts_affected_by(name))).flatten();
+        let affected = self.effects.after.rules_of_hosts(BTreeSet::from_iter(hosts));
+        rules.extend(affected.into_iter().filter(|rule| caller.may_read(&keys::rule(rule))));
 
         let opened =
             self.effects.after.opening_warnings(&self.effects.before.table, &rules, |key| caller.may_read(key)).await;
