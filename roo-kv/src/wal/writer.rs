@@ -180,7 +180,9 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path, options: Options, shared: Arc<Shared>, tail: Tail) -> Self {
         let dir = dir.to_owned();
-        let (buffer, full_attempts, failure) = (Vec::new(), 0, None);
+        let buffer = Vec::new();
+        let full_attempts = 0;
+        let failure = None;
         let (is_marked, is_unclean, has_ended) = (true, false, false);
         let batch = Batch::default();
         Self {
