@@ -48,6 +48,16 @@ async fn an_upgrade_reloads_the_node_or_says_what_it_has_not_applied() -> Result
     Ok(())
 }
 
+/// With an invalid setting, a restart would stop the earlier version, and not start the new one.
+#[tokio::test]
+async fn the_fix_for_a_failed_upgrade_keeps_the_earlier_version_running() -> Result<()> {
+    let context = Context::new();
+    let unit = "case $1 in show) echo yes;; reload) false;; esac";
+    let printed = postinst(&context.path("root"), "0.12.0", Some(unit)).await?;
+    ensure!(printed.contains("systemctl reload roo") && !printed.contains("systemctl restart"), "{printed}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_settings_are_created_once_and_stay_until_a_purge() -> Result<()> {
     let context = Context::new();
