@@ -103,14 +103,16 @@ impl ClientAddress {
     /// `roo route explain`.
     pub(crate) fn rule(self, list: &str) -> Option<String> {
         let ip = self.ip;
+        // In `except`, an address without a prefix length is a host.
+        let single = IpNet::from(ip);
         match self.visitor {
             _ if self.is_relay => Some(format!(
                 "{ip} may be Docker's relay, which hides the addresses of visitors, so it matches no wider network in \
-                 {list}; if no stranger can come that way, add the single address {ip} there"
+                 {list}; if no stranger can come that way, add the single address {single} there"
             )),
             Some(Visitor { ip: visitor, .. }) => Some(format!(
                 "{ip} forwards the request for {visitor} (X-Forwarded-For), so {list} must admit both addresses; \
-                 if {ip} is your proxy, add it to --trusted-proxies, or else add the single address {ip} to the list"
+                 if {ip} is your proxy, add it to --trusted-proxies, or else add the single address {single} to the list"
             )),
             None => None,
         }

@@ -214,6 +214,28 @@ async fn explain_names_the_rule_and_its_opt_out() {
 }
 
 #[tokio::test]
+async fn the_address_of_the_opt_out_works_in_except() {
+    let bench = start(Config::default());
+    let set_except = |except: &[&str]| {
+        let login = json!({"hosts": "*", "except": except, "auth": {"basic": ANN}});
+        bench.control.set_routes(table(&[("p", login)], &[("a.test:http", respond(200, json!({})))]));
+    };
+
+    for client in [RELAY, NEIGHBOUR] {
+        set_except(&[RANGE]);
+        let mut request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
+        request.client = Some(client);
+        request.headers.push(("X-Forwarded-For".to_owned(), "192.0.2.7".to_owned()));
+        let explained = json!(bench.control.explain(&request).await).to_string();
+        let (_, rest) = explained.split_once("add the single address ").expect(&explained);
+        let (address, _) = rest.split_once(' ').unwrap();
+
+        set_except(&[RANGE, address]);
+        assert_eq!(status(&exchange(client, bench.http, &forwarded_for("192.0.2.7")).await), 200, "{address}");
+    }
+}
+
+#[tokio::test]
 async fn explain_names_the_opt_out_for_a_proxy_that_is_not_trusted() {
     let bench = start(Config::default());
     let mut request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
