@@ -318,6 +318,7 @@ async fn a_login_service_on_one_host_removes_the_known_identity_headers_on_all()
     asked.headers.push(("Remote-User".to_owned(), "root".to_owned()));
     let explained = json!(bench.control.explain(&asked).await).to_string();
     assert!(explained.contains("removes remote-user") && explained.contains("set it to {header.NAME}"), "{explained}");
+    assert!(explained.contains("only if all visitors must pass that proxy"), "{explained}");
 
     let passing =
         json!({"to": upstream.url(), "headers": {"request": {"set": {"Remote-User": "{header.Remote-User}"}}}});

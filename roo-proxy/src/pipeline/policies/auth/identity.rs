@@ -16,7 +16,8 @@ use crate::router::identity::{KNOWN_HEADERS, sets};
 use crate::worker::client::Client;
 use crate::worker::shared::Shared;
 
-const OPT_OUT: &str = "to pass such a header on from a login proxy in front of Roo, set it to {header.NAME}";
+const OPT_OUT: &str = "to pass such a header on from a login proxy in front of Roo, set it to {header.NAME} in \
+                       headers.request.set, but only if all visitors must pass that proxy: any client can then send it";
 
 struct RemoveIdentity(SharedEdits);
 
