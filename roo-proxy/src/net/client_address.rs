@@ -112,7 +112,8 @@ impl ClientAddress {
             )),
             Some(Visitor { ip: visitor, .. }) => Some(format!(
                 "{ip} forwards the request for {visitor} (X-Forwarded-For), so {list} must admit both addresses; \
-                 if {ip} is your proxy, add it to --trusted-proxies, or else add the single address {single} to the list"
+                 if {ip} is your proxy, add it to --trusted-proxies, or else add the single address {single} to \
+                 the list"
             )),
             None => None,
         }
