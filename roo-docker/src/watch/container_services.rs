@@ -12,7 +12,9 @@ use tokio::time::Instant;
 use crate::engine::model::container::{Endpoint, Listed};
 use crate::labels::description::Description;
 use crate::labels::led_to;
-use crate::snapshot::{Exposed, LocalTask, Outage, OutageCause, Ports, Service, Snapshot, State, Task, TaskState};
+use crate::snapshot::{
+    Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Service, Setting, Snapshot, State, Task, TaskState,
+};
 use crate::translate::{self, LabelSources};
 use crate::watch::tasks::{Attachment, address, problem};
 use crate::watch::{log_new_outages, network_mode, replicas, stopped, unix_ms};
@@ -102,6 +104,12 @@ fn keep_exited(services: &mut Vec<Service>, before: &[Service], exited: &mut Exi
             services.push(gone);
         }
     }
+    let absent = services.iter().filter(|service| service.is_gone || has_exited(service));
+    let absent = absent.flat_map(|service| &service.routes).filter(|route| !asked.contains(&route.rule()));
+    let translated = absent.filter(|route| setting(route, "translated").is_some());
+    let hosts: BTreeSet<String> = translated.map(|route| route.host.clone()).collect();
+    keep_opt_outs(services, before, &hosts);
+
     services.retain(Service::asks);
     services.sort_by(|a, b| a.name.cmp(&b.name));
     for service in services {
@@ -111,6 +119,34 @@ fn keep_exited(services: &mut Vec<Service>, before: &[Service], exited: &mut Exi
         let is_stopping = !service.is_running() && service.scale.is_none();
         service.is_down = cause.map_or(is_stopping, |cause| cause != OutageCause::Starting);
     }
+}
+
+/// Lets running containers keep `no_inherit` on these `hosts`, which have a translated route of a stopped or removed container.
+///
+/// That route is still stored, but the translation no longer sees its labels. A public router would inherit its password.
+fn keep_opt_outs(services: &mut [Service], before: &[Service], hosts: &BTreeSet<String>) {
+    let is_concerned = |service: &&mut Service| service.routes.iter().any(|route| hosts.contains(&route.host));
+    for service in services.iter_mut().filter(is_concerned) {
+        let Some(former) = before.iter().find(|former| former.name == service.name) else { continue };
+        // A new container may have other labels.
+        if !service.tasks.iter().any(|task| former.tasks.iter().any(|old| old.id == task.id)) {
+            continue;
+        }
+
+        for route in service.routes.iter_mut().filter(|route| hosts.contains(&route.host)) {
+            let is_closed = route.is_closed || setting(route, "closed").is_some();
+            if is_closed || setting(route, "no_inherit").is_some() {
+                continue;
+            }
+            let rule = route.rule();
+            let old = former.routes.iter().find(|old| old.rule() == rule);
+            route.settings.extend(old.and_then(|old| setting(old, "no_inherit")).cloned());
+        }
+    }
+}
+
+fn setting<'a>(route: &'a LabelRoute, field: &str) -> Option<&'a Setting> {
+    route.settings.iter().find(|setting| setting.field == field)
 }
 
 pub(super) fn publish(

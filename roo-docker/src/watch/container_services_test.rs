@@ -91,6 +91,56 @@ async fn who_takes_the_place_of_a_container_with_a_wrong_label_has_its_origin() 
     assert_eq!(told, [("name-1", true), ("name-2", false)], "which one it had is not known here");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_public_router_stays_public_while_the_protected_container_of_its_host_is_away() {
+    let admin = |state: &str| {
+        let labels = json!({
+            "traefik.enable": "true",
+            "traefik.http.routers.admin.rule": "Host(`a.example`)",
+            "traefik.http.routers.admin.entrypoints": "websecure",
+            "traefik.http.routers.admin.tls": "true",
+            "traefik.http.routers.admin.middlewares": "password",
+            "traefik.http.middlewares.password.basicauth.users": "alice:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=",
+            "traefik.http.services.admin.loadbalancer.server.port": "8080",
+        });
+        let mut container = listed("1", &labels, "", "10.9.0.1");
+        container.state = state.to_owned();
+        container
+    };
+    let hooks = || {
+        let labels = json!({
+            "traefik.enable": "true",
+            "traefik.http.routers.hooks.rule": "Host(`a.example`) && PathPrefix(`/hooks`)",
+            "traefik.http.routers.hooks.entrypoints": "websecure",
+            "traefik.http.routers.hooks.tls": "true",
+            "traefik.http.services.hooks.loadbalancer.server.port": "8080",
+        });
+        listed("2", &labels, "Up", "10.9.0.2")
+    };
+    let entry_points = "none".parse().expect("entry points");
+    let label_sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
+    let host_networks = HostNetworks { label_sources, ..host_networks() };
+
+    let publisher = watch::Sender::default();
+    let mut exited = ExitedServices::default();
+    let mut opts_out = |containers: Vec<Listed>| {
+        publish(&publisher, containers, &host_networks, &BTreeSet::new(), &mut exited);
+        let snapshot = publisher.borrow().clone();
+        let hooks = snapshot.services.iter().find(|service| service.name == "name-2").expect("the service");
+        hooks.routes.iter().any(|route| setting(route, "no_inherit").is_some())
+    };
+
+    assert!(opts_out(vec![admin("running"), hooks()]));
+    assert!(opts_out(vec![admin("exited"), hooks()]), "stopped");
+    assert!(opts_out(vec![hooks()]), "removed, but its route is still stored");
+    tokio::time::advance(COMES_BACK_WITHIN).await;
+    assert!(!opts_out(vec![hooks()]), "its route is gone");
+
+    assert!(opts_out(vec![admin("running"), hooks()]));
+    let successor = listed("3", &json!({ "roo.host": "a.example", "roo.port": "8080" }), "Up", "10.9.0.3");
+    assert!(!opts_out(vec![admin("exited"), hooks(), successor]), "Roo's own labels have the host");
+}
+
 #[test]
 fn containers_of_compose_are_instances_of_one_service() {
     let compose = |host: &str| json!({ "com.docker.compose.project": "shop", "com.docker.compose.service": "web", "roo.host": host });
