@@ -1,4 +1,4 @@
-//! The writes that make the store match a set. [`change`](crate::features::routes::change) tells what they would drop. It writes nothing.
+//! The writes that make the store match a set. [The planner](crate::features::routes::change) tells what they would drop. It writes nothing.
 //!
 //! | module | job |
 //! |---|---|
