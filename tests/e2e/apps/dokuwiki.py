@@ -19,7 +19,7 @@ Path("/etc/dokuwiki/local.php").write_text(CONFIG)
 Path("/etc/dokuwiki/acl.auth.php").write_text("* @ALL 1\n* @user 8\n")
 digest = hashlib.sha1(PASSWORD.encode()).hexdigest()
 Path("/etc/dokuwiki/users.auth.php").write_text(f"{USER}:{digest}:Ann:ann@shop.example:user\n")
-serve("DokuWiki", "/dokuwiki/VERSION")
+serve("DokuWiki", "/dokuwiki/lib/images/blank.gif")
 
 assert curl("/dokuwiki/").url == f"{ORIGIN}/dokuwiki/doku.php/start"
 assert "Logged in as" in curl("/dokuwiki/doku.php", form={"do": "login", "u": USER, "p": PASSWORD}).text
@@ -35,7 +35,8 @@ assert curl("/dokuwiki/lib/exe/fetch.php/noise.png").body == image
 assert curl("/dokuwiki/lib/tpl/dokuwiki/images/logo.png").body.startswith(b"\x89PNG")
 
 assert Path("/var/lib/dokuwiki/data/pages/notes.txt").exists()
-for path in ("/dokuwiki/data/pages/notes.txt", "/dokuwiki/install.php"):
+# The .htaccess of DokuWiki denies VERSION.
+for path in ("/dokuwiki/data/pages/notes.txt", "/dokuwiki/install.php", "/dokuwiki/VERSION"):
     curl(path, status=404)
 
 compare("root /usr/share;", "/dokuwiki/", "/dokuwiki/doku.php/wiki:syntax")
