@@ -67,7 +67,7 @@ async fn count_all(setup: Setup) -> Result<Vec<(Row, Cost)>> {
     let logs = if setup == Setup::AccessLog { Logs::On } else { Logs::Off };
     let start = upstreams.php.allow(build.start_logging(&context, logs)?)?.under(callgrind::command(&file));
     let start = match setup {
-        // With slow timers, jemalloc's background thread wakes too early and spins, which would count as the store's work.
+        // The work of jemalloc's background thread depends on the time, and would count as the store's.
         Setup::Store => start.slow_timers()?.environment("MALLOC_CONF", "background_thread:false"),
         Setup::Proxy | Setup::AccessLog => start,
     };

@@ -5,6 +5,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <linux/futex.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdint.h>
 #include <sys/syscall.h>
@@ -13,6 +14,8 @@
 
 #define SLOWDOWN 10
 #define SECOND_NS 1000000000
+/* The wall clock passed this in 2001, and no machine has been up for so long. */
+#define WALL_CLOCK_SECONDS_MIN 1000000000
 
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 static long (*real_syscall)(long, ...);
@@ -44,4 +47,20 @@ long syscall(long number, ...) {
         args[3] = (long)&deadline;
     }
     return real_syscall(number, args[0], args[1], args[2], args[3], args[4], args[5]);
+}
+
+/*
+ * jemalloc's background thread takes its deadline from the slow clock too. It would spin, and a test would count that as the
+ * node's work. Its waits keep their length, so that freed memory returns to the system as soon as in any other node.
+ */
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *deadline) {
+    /* No function tells the clock of a condition variable. */
+    if (deadline->tv_sec >= WALL_CLOCK_SECONDS_MIN) return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, deadline);
+
+    struct timespec slow_now;
+    clock_gettime(CLOCK_MONOTONIC, &slow_now);
+    int64_t slow_now_ns = (int64_t)slow_now.tv_sec * SECOND_NS + slow_now.tv_nsec;
+    int64_t wait_ns = (int64_t)deadline->tv_sec * SECOND_NS + deadline->tv_nsec - slow_now_ns;
+    int64_t ns = slow_now_ns * SLOWDOWN + wait_ns;
+    return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, &(struct timespec){ns / SECOND_NS, ns % SECOND_NS});
 }
