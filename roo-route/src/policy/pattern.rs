@@ -1,7 +1,8 @@
 //! Regular expressions in a route.
 
 use std::cell::Cell;
-use std::sync::{Arc, OnceLock};
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use regex::bytes::{Regex, RegexBuilder};
 use regex_automata::meta;
@@ -14,14 +15,17 @@ use crate::input::{Input, Result};
 #[derive(Clone, Debug)]
 pub struct Pattern(Arc<Compiled>);
 
-/// Shared by all routes that get it from one named policy.
+/// Shared by all routes and policies that have its text.
 #[derive(Debug)]
 struct Compiled {
     regex: Regex,
-    cache_bytes: usize,
+    /// The bytes that each document with this expression is charged.
+    cost: usize,
     ignoring_case: OnceLock<Option<Regex>>,
     path_starts: OnceLock<Vec<String>>,
 }
+
+type ByText = HashMap<Box<str>, Weak<Compiled>>;
 
 const TEXT_BYTES_MAX: usize = 1024;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
@@ -81,7 +85,7 @@ impl Pattern {
 
     /// Also true if that cannot be known, because the expression is too large without case.
     pub fn is_match_ignoring_case(&self, text: &[u8]) -> bool {
-        let compile = || builder(self.as_str(), self.0.cache_bytes).case_insensitive(true).build().ok();
+        let compile = || builder(self.as_str(), self.0.cost).case_insensitive(true).build().ok();
         self.0.ignoring_case.get_or_init(compile).as_ref().is_none_or(|regex| regex.is_match(text))
     }
 
@@ -96,16 +100,16 @@ impl Pattern {
             return Err(input.error(format!("write a regular expression of at most {TEXT_BYTES_MAX} bytes")));
         }
         input.budget.charge(input, wide_classes(text) * WIDE_CLASS_COST)?;
-        let cost = compiled_bytes(text).max(COST_MIN);
+
+        let shared = in_use().get(text).and_then(Weak::upgrade);
+        let cost = shared.as_ref().map_or_else(|| compiled_bytes(text).max(COST_MIN), |shared| shared.cost);
         input.budget.charge(input, cost)?;
-        let cache_bytes = (4 * cost).min(2 << 20);
-        match builder(text, cache_bytes).size_limit(COMPILED_BYTES_MAX).build() {
-            Ok(regex) => Ok(Pattern(Arc::new(Compiled {
-                regex,
-                cache_bytes,
-                ignoring_case: OnceLock::new(),
-                path_starts: OnceLock::new(),
-            }))),
+        if let Some(shared) = shared {
+            return Ok(Pattern(shared));
+        }
+
+        match builder(text, cost).size_limit(COMPILED_BYTES_MAX).build() {
+            Ok(regex) => Ok(Pattern::share(regex, cost)),
             Err(regex::Error::Syntax(report)) => {
                 let cause = report.lines().last().unwrap_or_default().trim_start_matches("error: ");
                 Err(input.error(format!("write a valid regular expression ({cause})")))
@@ -113,12 +117,33 @@ impl Pattern {
             Err(_) => Err(input.error("the regular expression is too large; use smaller repetition counts")),
         }
     }
+
+    /// Adds it to the expressions [in use](in_use).
+    fn share(regex: Regex, cost: usize) -> Pattern {
+        let compiled = Arc::new(Compiled { regex, cost, ignoring_case: OnceLock::new(), path_starts: OnceLock::new() });
+        let mut all = in_use();
+        if all.len() == all.capacity() {
+            all.retain(|_, compiled| compiled.strong_count() > 0);
+            // Otherwise a map that stays almost full would be searched for each new expression.
+            let remaining = all.len();
+            all.reserve(remaining);
+        }
+        all.insert(compiled.regex.as_str().into(), Arc::downgrade(&compiled));
+        Pattern(compiled)
+    }
 }
 
-fn builder(text: &str, cache_bytes: usize) -> RegexBuilder {
+/// The compiled expressions by their text. One write parses its route several times, and many routes have the same
+/// expression, such as `\.php$`. Only the parser takes this lock.
+fn in_use() -> MutexGuard<'static, ByText> {
+    static IN_USE: LazyLock<Mutex<ByText>> = LazyLock::new(Mutex::default);
+    IN_USE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn builder(text: &str, cost: usize) -> RegexBuilder {
     let mut builder = RegexBuilder::new(text);
     // A decoded query parameter may have a line feed.
-    builder.dfa_size_limit(cache_bytes).dot_matches_new_line(true);
+    builder.dfa_size_limit((4 * cost).min(2 << 20)).dot_matches_new_line(true);
     builder
 }
 
@@ -174,4 +199,39 @@ pub(super) fn check_groups(input: &Input<'_>, pattern: &Pattern) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Route;
+
+    /// The expression of a parsed route, and what that route was charged.
+    fn parsed(from: &str) -> (Pattern, usize) {
+        let document = json!({ "to": "http://a", "rewrite": { "from": from, "to": "/" } });
+        let (route, cost) = Route::parse_measured(document.to_string().as_bytes());
+        (route.expect("a route").settings().rewrites[0].from.clone(), cost)
+    }
+
+    #[test]
+    fn an_expression_in_use_is_not_compiled_again_but_is_charged_again() {
+        let (first, first_cost) = parsed(r"^/shared/\w");
+        let (second, second_cost) = parsed(r"^/shared/\w");
+        assert!(Arc::ptr_eq(&first.0, &second.0));
+        assert!(first_cost > COST_MIN && second_cost == first_cost, "{first_cost}, {second_cost}");
+        assert!(!parsed(r"^/shared/\d").0.regex().is_match(b"/shared/a"));
+    }
+
+    #[test]
+    fn unused_expressions_are_freed() {
+        const COUNT: usize = 2000;
+        for number in 0..COUNT {
+            let unused = Arc::downgrade(&parsed(&format!("^/unused/{number}")).0.0);
+            assert_eq!(unused.strong_count(), 0);
+        }
+        let kept = in_use().keys().filter(|text| text.starts_with("^/unused/")).count();
+        assert!(kept < COUNT / 2, "{kept}");
+    }
 }

@@ -116,8 +116,10 @@ def requests(api):
     yield txn("values", 400, success=[[]] * 2_000_000)
     yield txn("a long field name", 400, **{"x" * 8_000_000: 1})
     yield txn("too many routes", 413, success=[put(f"com.roo.host:{n}.test:http", pattern) for n in range(14_000)])
-    heavy = json.dumps({"to": "http://127.0.0.1:9", "rewrite": [{"from": r"^/\w{10}", "to": "/"}] * 8})
-    yield txn("regular expressions", 413, success=[put(f"com.roo.host:{n}.test:http", heavy) for n in range(511)])
+    # Equal expressions would be compiled only once.
+    rewrites = lambda n: [{"from": rf"^/{n}/{place}/\w{{10}}", "to": "/"} for place in range(8)]
+    heavy = lambda n: json.dumps({"to": "http://127.0.0.1:9", "rewrite": rewrites(n)})
+    yield txn("regular expressions", 413, success=[put(f"com.roo.host:{n}.test:http", heavy(n)) for n in range(511)])
     yield txn("the largest", 200, success=[{"op": "put", "key": f"large/{n}", "value": large} for n in range(4)])
     yield txn("reads of one value", 413, success=[{"op": "get", "key": "large/0"}] * 512)
     yield txn("reads on every node", 200, success=[put("a", "")] + [{"op": "get-prefix", "prefix": ""}] * 511)
