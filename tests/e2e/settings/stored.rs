@@ -89,7 +89,10 @@ async fn invalid_values_files_and_programs_are_refused_before_they_are_stored() 
         ("response-timeout=soon", "response-timeout: "),
         // The node's own value must not hide the mistake.
         ("idle-timeout=soon", "idle-timeout: "),
-        ("notfy=off", "did you mean notify?"),
+        ("notfy=off", "`notfy` is not a setting; did you mean notify?"),
+        ("https://hooks.test/hidden?id=1", "the text before `=` is not a setting"),
+        ("Qhidden0==", "the text before `=` is not a setting"),
+        ("notify=${HOOK:-hidden}", "variables are not expanded"),
         ("notify=", "roo config unset notify"),
         ("notify=<redacted>", "is a placeholder"),
         ("address-lists=own=http://127.0.0.1:9/list?<redacted>", "is a placeholder"),
@@ -115,7 +118,7 @@ async fn invalid_values_files_and_programs_are_refused_before_they_are_stored() 
         ("otlp-endpoint=http://127.0.0.1:9", "own credential from OTEL_EXPORTER_OTLP_HEADERS"),
     ] {
         let error = refused(&node, &Vec::from_iter(["set"].into_iter().chain(settings.split(' ')))).await?;
-        ensure!(error.contains(reason), "{settings}: {error}");
+        ensure!(error.contains(reason) && !error.contains("hidden"), "{settings}: {error}");
     }
     assert_eq!(node.api.get("/roo/v1/settings/changes").await?.json()?, json!([]));
 

@@ -109,7 +109,9 @@ impl Definition {
         let Some(definition) = found else {
             let similar = suggestion(name, CATALOG.iter().map(|it| it.name.to_owned()));
             let hint = similar.map_or("`roo run --help` lists them".to_owned(), |it| format!("did you mean {it}?"));
-            return Err(format!("{} is not a setting; {hint}", quote(name)));
+            // Without its name, a credential such as `https://hooks.example/abc?id=1` is split at its own `=`.
+            let shown = if is_like_a_name(name) { quote(name) } else { "the text before `=`".to_owned() };
+            return Err(format!("{shown} is not a setting; {hint}"));
         };
         if !definition.is_storable() {
             return Err(format!("the cluster cannot store {}; {}", definition.name, definition.local_fix()));
@@ -149,7 +151,7 @@ impl Definition {
             return Err(format!("{name}: {} is a placeholder; give the credential itself", quote(REDACTED)));
         }
         if is_variable(value) {
-            return Err(format!("{name}: {} is a placeholder; give the value itself", quote(value)));
+            return Err(format!("{name}: variables are not expanded here; give the value itself"));
         }
         if matches!(self.storage, Storage::StoredUnless(is_local) if is_local(value)) {
             return Err(format!("{name}: the cluster stores no file or program; {}", self.local_fix()));
@@ -171,6 +173,12 @@ impl Definition {
         let name = self.name;
         format!("{name}: the cluster stores no path of a file; store its content with `roo config set {name}=- < FILE`")
     }
+}
+
+/// Whether `text` is written as flags and variables are: in one case, and without other signs than `-` and `_`.
+fn is_like_a_name(text: &str) -> bool {
+    let has_one_case = text == text.to_ascii_lowercase() || text == text.to_ascii_uppercase();
+    has_one_case && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 #[cfg(test)]
