@@ -12,7 +12,7 @@ use crate::monitor::application::Application;
 use crate::monitor::notify::webhook;
 use crate::monitor::visit;
 use crate::support::cli::ok;
-use crate::support::cluster::{Node, Start};
+use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::dns::Dns;
 use crate::support::wait::until;
@@ -116,6 +116,18 @@ async fn a_version_with_more_errors_fails_the_watch_and_its_rollback_passes() ->
         Wait::start(&nodes[0], &["shop.test", "--watch", "1s"])?.ends(0, "is in maintenance").await
     })
     .await
+}
+
+#[tokio::test]
+async fn the_watch_names_a_node_that_does_not_answer() -> Result<()> {
+    let context = Context::new();
+    let mut cluster = Cluster::start(&context, 3, &[]).await?;
+    let application = Application::running(200).await?;
+    cluster.nodes[0].route("shop.test:http", &application.url()).await?;
+
+    cluster.nodes[2].stop().await?;
+    let wait = Wait::start(&cluster.nodes[0], &["shop.test", "--watch", "1s"])?;
+    wait.ends(0, "does not answer, so its requests are missing").await
 }
 
 #[tokio::test]

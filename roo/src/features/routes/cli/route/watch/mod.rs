@@ -5,7 +5,7 @@
 mod restored;
 mod verdict;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use roo_route::ShellWord;
@@ -17,7 +17,7 @@ use crate::cli::client::{ClientArgs, escape};
 use crate::error::Failure;
 use crate::model::deployment::RouteDeployments;
 use crate::model::readiness::Readiness;
-use crate::model::traffic::Series;
+use crate::model::traffic::{AnsweringNodes, MissingNode, Series};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A deployment that began more seconds ago is not the one that is awaited.
@@ -30,6 +30,7 @@ struct Traffic {
     step: u64,
     now: u64,
     series: Series,
+    nodes: AnsweringNodes,
 }
 
 struct WatchedRoute {
@@ -38,6 +39,8 @@ struct WatchedRoute {
     /// The counts when the watch began, and the latest ones, by the start of their minute.
     first: BTreeMap<u64, Counts>,
     latest: BTreeMap<u64, Counts>,
+    /// The nodes that did not answer the latest poll.
+    missing: Vec<MissingNode>,
 }
 
 /// Watches the routes of targets that are ready. A target whose route has become worse gets the state `failed`. Returns the
@@ -91,7 +94,7 @@ async fn begin(client: &ClientArgs, rules: &[String]) -> Result<Vec<WatchedRoute
                 .unwrap_or(Counts { requests: comparison.before.requests, errors: comparison.before.errors }),
             None => first.values().copied().sum(),
         };
-        routes.push(WatchedRoute { rule: rule.clone(), former, latest: first.clone(), first });
+        routes.push(WatchedRoute { rule: rule.clone(), former, latest: first.clone(), first, missing: Vec::new() });
     }
 
     // A new route of a host, such as a canary, is compared with the host's other routes.
@@ -102,13 +105,15 @@ async fn begin(client: &ClientArgs, rules: &[String]) -> Result<Vec<WatchedRoute
 
 async fn poll(client: &ClientArgs, routes: &mut [WatchedRoute]) -> Result<(), Failure> {
     for route in routes {
-        for (minute, counts) in Traffic::get(client, &route.rule).await?.minutes() {
+        let traffic = Traffic::get(client, &route.rule).await?;
+        for (minute, counts) in traffic.minutes() {
             // The counts fall when a node restarts or does not answer.
             let known = route.latest.entry(minute).or_default();
             if counts.requests >= known.requests {
                 *known = counts;
             }
         }
+        route.missing = traffic.nodes.missing;
     }
     Ok(())
 }
@@ -118,12 +123,12 @@ fn worse_route(routes: &[WatchedRoute]) -> Option<String> {
     Some(format!("{}; `roo tail {}` shows the failed requests", route.describe(), ShellWord(&route.rule)))
 }
 
-/// Reports the routes that have passed. Returns a warning if no route had enough requests.
+/// Reports the routes that have passed. Returns warnings if no route had enough requests, and for nodes that did not answer.
 fn conclude(client: &ClientArgs, target: &str, routes: &[WatchedRoute]) -> Vec<String> {
     let judged: Vec<_> = routes.iter().filter(|route| route.verdict() != Verdict::TooFew).collect();
     judged.iter().for_each(|route| client.report(route.describe()));
 
-    match routes.iter().max_by_key(|route| route.new_counts().requests) {
+    let mut warnings = match routes.iter().max_by_key(|route| route.new_counts().requests) {
         None => vec![format!("{target} was not watched: it has no HTTP route, or is in maintenance")],
         Some(busiest) if judged.is_empty() => vec![format!(
             "{target} had too few requests for a comparison: {} with the new version and {} before; each needs {REQUESTS_MIN}",
@@ -131,7 +136,11 @@ fn conclude(client: &ClientArgs, target: &str, routes: &[WatchedRoute]) -> Vec<S
             busiest.former.requests,
         )],
         Some(_) => Vec::new(),
-    }
+    };
+
+    let missing: BTreeSet<String> = routes.iter().flat_map(|route| &route.missing).map(MissingNode::warning).collect();
+    warnings.extend(missing);
+    warnings
 }
 
 impl WatchedRoute {
