@@ -29,7 +29,7 @@ case ${CARGO_CRATE_NAME:-}:${CARGO_BIN_NAME:-}:$* in
 esac
 
 # Compiling roo-proxy or roo-acme takes about 2 GB, and several other crates and dependencies up to 1.4 GB.
-# This lock makes those two compile alone, so that a build with two jobs fits in 3 GB in whatever order cargo picks.
+# This lock makes those two compile alone, so that no two jobs together need more than the crate roo, in whatever order cargo picks.
 case ${CARGO_CRATE_NAME:-} in
   '') exec "$@" ;;
   roo_proxy | roo_acme) mode=--exclusive ;;
