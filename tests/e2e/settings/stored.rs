@@ -90,8 +90,8 @@ async fn invalid_values_files_and_programs_are_refused_before_they_are_stored() 
         // The node's own value must not hide the mistake.
         ("idle-timeout=soon", "idle-timeout: "),
         ("notfy=off", "`notfy` is not a setting; did you mean notify?"),
-        ("https://hooks.test/hidden?id=1", "the text before `=` is not a setting"),
-        ("Qhidden0==", "the text before `=` is not a setting"),
+        ("https://hooks.test/hidden?id=1", "one of the names is not a setting"),
+        ("Qhidden0==", "one of the names is not a setting"),
         ("notify=${HOOK:-hidden}", "variables are not expanded"),
         ("notify=", "roo config unset notify"),
         ("notify=<redacted>", "is a placeholder"),

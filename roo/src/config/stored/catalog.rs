@@ -109,8 +109,8 @@ impl Definition {
         let Some(definition) = found else {
             let similar = suggestion(name, CATALOG.iter().map(|it| it.name.to_owned()));
             let hint = similar.map_or("`roo run --help` lists them".to_owned(), |it| format!("did you mean {it}?"));
-            // Without its name, a credential such as `https://hooks.example/abc?id=1` is split at its own `=`.
-            let shown = if is_like_a_name(name) { quote(name) } else { "the text before `=`".to_owned() };
+            // If a user leaves out `notify=` before `https://hooks.example/abc?id=1`, `name` is most of that credential.
+            let shown = if is_like_a_name(name) { quote(name) } else { "one of the names".to_owned() };
             return Err(format!("{shown} is not a setting; {hint}"));
         };
         if !definition.is_storable() {
