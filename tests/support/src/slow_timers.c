@@ -20,13 +20,18 @@
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 static long (*real_syscall)(long, ...);
 
+static int64_t to_ns(const struct timespec *time) {
+    return (int64_t)time->tv_sec * SECOND_NS + time->tv_nsec;
+}
+
+static struct timespec from_ns(int64_t ns) {
+    return (struct timespec){ns / SECOND_NS, ns % SECOND_NS};
+}
+
 int clock_gettime(clockid_t clock, struct timespec *now) {
     if (!real_clock_gettime) real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
     int result = real_clock_gettime(clock, now);
-    if (result == 0 && clock == CLOCK_MONOTONIC) {
-        int64_t ns = ((int64_t)now->tv_sec * SECOND_NS + now->tv_nsec) / SLOWDOWN;
-        *now = (struct timespec){ns / SECOND_NS, ns % SECOND_NS};
-    }
+    if (result == 0 && clock == CLOCK_MONOTONIC) *now = from_ns(to_ns(now) / SLOWDOWN);
     return result;
 }
 
@@ -59,8 +64,7 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
 
     struct timespec slow_now;
     clock_gettime(CLOCK_MONOTONIC, &slow_now);
-    int64_t slow_now_ns = (int64_t)slow_now.tv_sec * SECOND_NS + slow_now.tv_nsec;
-    int64_t wait_ns = (int64_t)deadline->tv_sec * SECOND_NS + deadline->tv_nsec - slow_now_ns;
-    int64_t ns = slow_now_ns * SLOWDOWN + wait_ns;
-    return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, &(struct timespec){ns / SECOND_NS, ns % SECOND_NS});
+    int64_t wait_ns = to_ns(deadline) - to_ns(&slow_now);
+    struct timespec real_deadline = from_ns(to_ns(&slow_now) * SLOWDOWN + wait_ns);
+    return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, &real_deadline);
 }
