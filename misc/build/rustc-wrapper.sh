@@ -28,8 +28,8 @@ case ${CARGO_CRATE_NAME:-}:${CARGO_BIN_NAME:-}:$* in
     ;;
 esac
 
-# Compiling roo-proxy or roo-acme takes about 2 GB, and several other crates and dependencies up to 1.4 GB.
-# This lock makes those two compile alone, so that no two jobs together need more than the crate roo, in whatever order cargo picks.
+# Compiling roo-proxy or roo-acme takes up to 2.5 GB, and a crate that cargo may compile beside them up to 1.5 GB.
+# Side by side they would raise the build's peak, so this lock makes those two compile alone.
 case ${CARGO_CRATE_NAME:-} in
   '') exec "$@" ;;
   roo_proxy | roo_acme) mode=--exclusive ;;
