@@ -371,7 +371,9 @@ async fn a_large_transfer_that_finds_no_memory_gets_503() {
 fn unread_bytes(port: u16) -> Vec<usize> {
     let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
     let rows = sockets.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let queues = rows.filter(|row| row[2].ends_with(&format!(":{port:04X}"))).map(|row| row[4].to_owned());
+    // The state 01 is ESTABLISHED. An earlier test's server may have had the port, and left its clients in TIME_WAIT.
+    let peer = format!("0100007F:{port:04X}");
+    let queues = rows.filter(|row| row[2] == peer && row[3] == "01").map(|row| row[4].to_owned());
     queues.map(|queues| usize::from_str_radix(queues.split_once(':').unwrap().1, 16).unwrap()).collect()
 }
 
