@@ -240,11 +240,14 @@ impl Full {
         let upload = Call::open(&bench, 3, "POST", &[]).await.send(b"a").await;
         until("the window is charged", || bench.control.stalled_bytes() == 4 << 20).await;
         bench.control.set_memory_budget(4 << 20);
-        bench.control.set_stopped_after(stopped_after);
         let node = Full { bench, upload, upstream, _directory: directory };
 
         // The worker learns of the new limit with its next large transfer.
         assert_eq!(status(&node.request(LARGE_POST).await.read_until("\r\n\r\n").await), 200);
+
+        // That response is unread, so it could be closed as stopped and count as a shortage.
+        until("only the upload is left", || node.bench.control.stats().requests == 1).await;
+        node.bench.control.set_stopped_after(stopped_after);
         node
     }
 
