@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::bench::{SOON, eventually, loopback};
+use crate::bench::{SOON, eventually, loopback, until};
 use crate::client::{Raw, field, get};
 use crate::respond::HOST;
 use crate::upstream::read_head;
@@ -395,6 +395,8 @@ async fn a_response_that_arrives_expired_does_not_end_the_sharing() {
         let first = site.client().await;
         let mut fetch = site.fetch().await;
         let others = site.followers().await;
+        // A request that comes after the response finds it expired, and begins another fetch.
+        until("all wait for the fetch", || site.bench.control.stats().requests == others.len() + 1).await;
         say(&mut fetch, &format!("{HEAD}Age: 601\r\nContent-Length: 3\r\n\r\n{page}")).await;
         for mut client in others.into_iter().chain([first]) {
             assert!(client.rest().await.ends_with(page));
