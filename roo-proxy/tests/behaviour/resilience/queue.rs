@@ -131,6 +131,7 @@ async fn queued_requests_count_as_load_for_autoscaling() {
         bench.control.set_scaled(vec![roo_proxy::ScaledService { name: "app".to_owned(), ..Default::default() }]);
         set_instance(&bench, app.upstream.address);
         let _requests = [(); 3].map(|()| start(&bench, "GET /poll"));
+        until("the first is forwarded", || app.blocked() == 1).await;
         until_waiting(&bench, 2).await;
         assert_eq!(bench.control.scaled_usage()[0].1.in_flight, 3);
     }
