@@ -288,7 +288,7 @@ async fn no_session_goes_without_renewal_or_beyond_its_end() {
 
 #[tokio::test]
 async fn a_user_who_leaves_the_group_loses_open_streams() {
-    let (site, _, browser) = log_in(Site { service: crate::bans::endless().await, ..Site::start().await }).await;
+    let (site, store, browser) = log_in(Site { service: crate::bans::endless().await, ..Site::start().await }).await;
     let (mut stream, mut seen) = (site.bench.tls(HOST, &[]).await.unwrap(), Vec::new());
     let head = format!("GET /download HTTP/1.1\r\nHost: {HOST}\r\nCookie: {}\r\n\r\n", browser.cookies());
     stream.write_all(head.as_bytes()).await.unwrap();
@@ -296,8 +296,7 @@ async fn a_user_who_leaves_the_group_loses_open_streams() {
         seen.push(stream.read_u8().await.unwrap());
     }
     site.state.lock().unwrap().userinfo = json!({"sub": "ann"});
-    until_due().await;
-    assert_eq!(site.status(&browser, "/").await, 403);
+    assert_eq!(renewed_status(&site, &store, &browser).await, 403);
     tokio::time::timeout(SOON, stream.read_u8()).await.unwrap().unwrap_err();
 }
 
