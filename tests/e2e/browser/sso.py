@@ -121,10 +121,10 @@ def one_policy_by_flags_and_one_from_a_file(page):
     roo("policy", "add", "guests", "--file", DIRECTORY / "guests.json")
     for host, policy in ("shop", "staff"), ("blog", "staff"), ("wiki", "guests"), ("mail", "renewed"):
         FIRST.route(f"{host}.localhost:https", {"to": UPSTREAM, "policies": [policy]})
-    assert glewlwyd.PASSWORD not in str(FIRST.call("GET", "/roo/v1/routes/shop.localhost:https"))
     # A redirect also shows that the node has the key of sessions.
     pairs = [(node, origin) for node in NODES for origin in ORIGINS]
     until("all is served", lambda: all(status(*pair, headers={"Accept": "text/html"}) == 302 for pair in pairs))
+    assert glewlwyd.PASSWORD not in str(FIRST.call("GET", "/roo/v1/routes/shop.localhost:https"))
 
 
 def a_login_starts_on_one_node_and_ends_on_another(page):
