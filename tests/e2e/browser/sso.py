@@ -240,12 +240,17 @@ def a_user_who_leaves_the_group_or_is_deleted_is_out_on_every_node(page):
 
 
 def a_logout_ends_a_renewed_session_and_leads_to_the_provider(page):
+    # A logout leaves the link out if discovery takes 2 s. Once a discovery has succeeded, the node remembers it.
+    page.context.clear_cookies()
+    link = page.get_by_role("link", name="Log out at the provider")
+    until("the node knows the provider's logout", lambda: page.goto(f"{MAIL}/.roo/oidc/logout") and link.count())
+
     copy, before = log_in_to_mail(page, "ann"), glewlwyd.refresh_tokens(DIRECTORY)
     until("it is renewed", lambda: statuses(MAIL, copy) == {200} and glewlwyd.refresh_tokens(DIRECTORY) > before)
     page.goto(f"{MAIL}/.roo/oidc/logout")
     expect_ended(MAIL, copy)
     assert all("login" in cookie["name"] for cookie in page.context.cookies(page.url))
-    page.get_by_role("link", name="Log out at the provider").click()
+    link.click()
     # Glewlwyd finds the session by the ID token.
     expect(page).to_have_url(re.compile(r"login\.html\?.*sid=\w"))
 
