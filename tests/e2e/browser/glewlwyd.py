@@ -87,7 +87,7 @@ def delete_user(address, name):
 
 
 def refresh_tokens(directory):
-    """How many it has issued."""
+    """How many it has issued. It reads without a lock, so it may raise `DatabaseError` while Glewlwyd writes."""
     with contextlib.closing(sqlite3.connect(f"file:{directory}/glewlwyd.db?immutable=1", uri=True)) as database:
         return database.execute("SELECT COUNT(*) FROM gpo_refresh_token").fetchone()[0]
 

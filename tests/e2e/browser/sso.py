@@ -5,6 +5,7 @@ import http.client
 import json
 import re
 import socket
+import sqlite3
 import ssl
 import subprocess
 import threading
@@ -205,6 +206,11 @@ def without_a_provider_the_dashboard_trusts_no_header(page):
     assert status(THIRD, DASHBOARD, path="/roo/v1/session", headers=forged) == 401
 
 
+def refresh_tokens():
+    """How many Glewlwyd has issued, after the first login."""
+    return until("the tokens are counted", lambda: glewlwyd.refresh_tokens(DIRECTORY), retried=sqlite3.DatabaseError)
+
+
 def log_in_to_mail(page, name):
     page.context.clear_cookies()
     page.goto(MAIL)
@@ -215,12 +221,12 @@ def log_in_to_mail(page, name):
 
 
 def parallel_requests_on_all_nodes_renew_with_tokens_that_work_once(page):
-    copy, before = log_in_to_mail(page, "dee"), glewlwyd.refresh_tokens(DIRECTORY)
+    copy, before = log_in_to_mail(page, "dee"), refresh_tokens()
 
     def is_renewed_twice():
         with ThreadPoolExecutor(20) as pool:
             assert set(pool.map(lambda number: status(NODES[number % 3], MAIL, copy), range(20))) == {200}
-        return glewlwyd.refresh_tokens(DIRECTORY) >= before + 2
+        return refresh_tokens() >= before + 2
 
     until("the session is renewed twice", is_renewed_twice)
     assert page.reload().request.redirected_from is None
@@ -245,8 +251,8 @@ def a_logout_ends_a_renewed_session_and_leads_to_the_provider(page):
     link = page.get_by_role("link", name="Log out at the provider")
     until("the node knows the provider's logout", lambda: page.goto(f"{MAIL}/.roo/oidc/logout") and link.count())
 
-    copy, before = log_in_to_mail(page, "ann"), glewlwyd.refresh_tokens(DIRECTORY)
-    until("it is renewed", lambda: statuses(MAIL, copy) == {200} and glewlwyd.refresh_tokens(DIRECTORY) > before)
+    copy, before = log_in_to_mail(page, "ann"), refresh_tokens()
+    until("it is renewed", lambda: statuses(MAIL, copy) == {200} and refresh_tokens() > before)
     page.goto(f"{MAIL}/.roo/oidc/logout")
     expect_ended(MAIL, copy)
     assert all("login" in cookie["name"] for cookie in page.context.cookies(page.url))
