@@ -5,6 +5,7 @@ use futures_util::{SinkExt, StreamExt};
 use http::{Method, Request, Response};
 use http_body_util::Full;
 use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::api::{request, send};
@@ -199,9 +200,17 @@ async fn upstreams_may_speak_https_and_are_verified() -> Result<()> {
 async fn requests_go_on_without_a_quorum_and_end_well_at_a_stop() -> Result<()> {
     let context = Context::new();
     let mut cluster = Cluster::start(&context, 3, &[]).await?;
-    let upstream = Upstream::serve(|_| async {
-        tokio::time::sleep(std::time::Duration::from_millis(700)).await;
-        Response::new(Full::from("slow but sure"))
+    let (arrivals, mut held) = mpsc::unbounded_channel();
+    let upstream = Upstream::serve(move |request: Request<_>| {
+        let (release, released) = oneshot::channel::<()>();
+        let is_held = request.uri().path() == "/held" && arrivals.send(release).is_ok();
+        async move {
+            if is_held {
+                let _ = released.await;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(700)).await;
+            Response::new(Full::from("slow but sure"))
+        }
     })
     .await?;
     cluster.nodes[0].route("lasting.localhost:https", &upstream.url()).await?;
@@ -218,17 +227,19 @@ async fn requests_go_on_without_a_quorum_and_end_well_at_a_stop() -> Result<()> 
     let answer = https.get(first, "lasting.localhost", "/").await?;
     ensure!(answer.text() == "slow but sure", "{answer:?}");
     // A request that is under way when the node is asked to stop is answered.
-    let under_way = tokio::spawn(async move { https.get(first, "lasting.localhost", "/").await });
+    let under_way = tokio::spawn(async move { https.get(first, "lasting.localhost", "/held").await });
+    let release = until("the upstream has the request", async || Ok(held.try_recv()?)).await?;
     until("the request is under way", async || {
         let connections = cluster.nodes[0].api.status().await?["connections"].as_u64();
         ensure!(connections >= Some(1), "{connections:?}");
         Ok(())
     })
     .await?;
-    let stopped = cluster.nodes[0].stop();
-    let (answer, stopped) = tokio::join!(under_way, stopped);
-    stopped?;
-    let answer = answer??;
+    cluster.nodes[0].process.signal("TERM").await?;
+    drop(release);
+    let status = cluster.nodes[0].process.wait().await?;
+    ensure!(status.success(), "the node ended with {status}:\n{}", cluster.nodes[0].process.output());
+    let answer = under_way.await??;
     ensure!(answer.text() == "slow but sure", "{answer:?}");
     Ok(())
 }
