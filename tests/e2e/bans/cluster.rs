@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{TRUSTING, all_answer, has_metric, logged, visit};
+use super::{TRUSTING, all_answer, has_metric, logged, visit, wait_for_metric};
 use crate::support::cli::{ok, roo, text};
 use crate::support::cluster::{Cluster, Start};
 use crate::support::context::Context;
@@ -36,7 +36,7 @@ async fn bans_hold_on_all_nodes_survive_a_restart_and_end_without_a_quorum() -> 
         "{explained}"
     );
     ensure!(has_metric(b, r#"roo_ban_refusals_total{cause="manual"} 1"#).await?);
-    ensure!(has_metric(b, r#"roo_bans{cause="manual"} 1"#).await?);
+    wait_for_metric(b, r#"roo_bans{cause="manual"} 1"#).await?;
 
     ok(b, &["ban", "add", "192.0.2.9/24"]).await?;
     let removed = text(&roo(Some(b), &["ban", "rm", "192.0.2.7"]).await?);
@@ -59,10 +59,8 @@ async fn bans_hold_on_all_nodes_survive_a_restart_and_end_without_a_quorum() -> 
     all_answer(&cluster.nodes, &client, "shop.test", BANNED).await?;
     let listed = ok(a, &["ban", "ls", &client]).await?;
     ensure!(["automatic", "counted.test:http", "status 200"].iter().all(|part| listed.contains(part)), "{listed}");
-    ensure!(
-        has_metric(b, r#"roo_automatic_bans_total{route="counted.test:http",trigger="status",result="banned"}"#)
-            .await?
-    );
+    wait_for_metric(b, r#"roo_automatic_bans_total{route="counted.test:http",trigger="status",result="banned"}"#)
+        .await?;
     ok(a, &["ban", "rm", &client]).await?;
     all_answer(&cluster.nodes, &client, "shop.test", "200").await?;
     // Bans are requested in order, so the other client's ban shows that this failure has caused none.

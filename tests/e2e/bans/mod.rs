@@ -50,3 +50,11 @@ async fn logged(nodes: &[Node], text: &str) -> Result<()> {
 async fn has_metric(node: &Node, line: &str) -> Result<bool> {
     Ok(node.api.get("/metrics").await?.text().contains(&format!("\n{line}")))
 }
+
+async fn wait_for_metric(node: &Node, line: &str) -> Result<()> {
+    until(line, async || {
+        ensure!(has_metric(node, line).await?);
+        Ok(())
+    })
+    .await
+}

@@ -180,9 +180,12 @@ async fn use_and_updates_prevent_sleep_and_load_adds_replicas() -> Result<()> {
         ensure!(calls(&daemon, "updating").is_empty() && calls(&daemon, "idle") == [0], "{:?}", daemon.posts());
         let status = cli::ok(&node, &["status"]).await?;
         ensure!(status.contains("roo.scale.idle is ignored: invalid duration `soon`"), "{status}");
-        let metrics = node.api.get("/metrics").await?.text();
-        ensure!(metrics.contains("roo_scale_changes_total{cause=\"load\"} 1"), "{metrics}");
-        Ok(())
+        until("the change is counted", async || {
+            let metrics = node.api.get("/metrics").await?.text();
+            ensure!(metrics.contains("roo_scale_changes_total{cause=\"load\"} 1"), "{metrics}");
+            Ok(())
+        })
+        .await
     })
     .await
 }
