@@ -322,8 +322,9 @@ async fn a_survivor_of_a_lost_majority_is_rescued_and_the_lost_join_it() -> Resu
     // One comes back as it was: it says why it restarts, sets its data aside and joins.
     cluster.nodes[lost[0]] = cluster.starts[lost[0]].spawn().await?;
     members(&cluster.nodes[survivor], &[("voter", 2), ("learner", 0)]).await?;
-    let said = cluster.nodes[lost[0]].process.output();
-    ensure!(said.contains("was rescued as") && said.contains("set aside"), "{said}");
+    for text in ["was rescued as", "set aside"] {
+        cluster.nodes[lost[0]].process.output_with(text).await?;
+    }
     ensure!(context.path(&format!("node-{}/superseded-{former}/wal", lost[0])).is_dir());
 
     // The other joins with an empty directory.

@@ -280,7 +280,12 @@ async fn a_name_that_handshakes_wait_for_comes_before_the_others_once() -> Resul
     });
     let answers = try_join_all(visits).await.with_context(|| tail(&pebble.log()))?;
     ensure!(answers.iter().all(|answer| answer == "at last"), "{answers:?}");
-    let begun = begun(&node.process.output());
+    let begun = until("the order is logged", async || {
+        let begun = begun(&node.process.output());
+        ensure!(begun.iter().any(|other| other == name), "{begun:?}");
+        Ok(begun)
+    })
+    .await?;
     let own: Vec<usize> = (0..begun.len()).filter(|at| begun[*at] == name).collect();
     ensure!(own.len() == 1 && own[0] < OTHERS / 2, "not once, or not before the others: {begun:?}");
     Ok(())

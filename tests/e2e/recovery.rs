@@ -130,7 +130,7 @@ async fn without_a_quorum_a_node_serves_its_last_state_unless_its_log_is_damaged
     ensure!(timeout(Duration::from_secs(1), body(&damaged)).await.is_err(), "the damaged node responded");
     let ready = damaged.api.get("/readyz").await?;
     ensure!(ready.status == 503 && ready.text().contains("damaged log"), "{}", ready.text());
-    ensure!(damaged.process.output().contains("0000000000000001.wal"));
+    damaged.process.output_with("0000000000000001.wal").await?;
 
     let _third = cluster.starts[2].spawn().await?;
     ensure!(body(&damaged).await? == "last");

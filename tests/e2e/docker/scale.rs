@@ -243,7 +243,8 @@ async fn a_read_only_socket_is_reported_once() -> Result<()> {
         })
         .await?;
         served_by(&node, "web.test", 1).await?;
-        // Time for the log.
+        node.process.output_with("socket is read-only").await?;
+        // Time for a second line.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let log = node.process.output();
         ensure!(log.matches("socket is read-only").count() == 1, "{log}");

@@ -265,6 +265,6 @@ async fn a_wrong_token_is_named_and_the_corrected_token_is_used() -> Result<()> 
 
     let node = setup.fix(node).await?;
     wait_for_certificate(&node, "the certificate arrives", |shown| shown["state"] == "ready").await?;
-    ensure!(node.process.output().contains("the ACME or DNS settings have changed"));
+    node.process.output_with("the ACME or DNS settings have changed").await?;
     Ok(())
 }

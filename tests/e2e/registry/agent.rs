@@ -95,7 +95,7 @@ async fn a_second_agent_on_a_machine_does_not_erase_its_labels() -> Result<()> {
     wait_for_ports(&node.api, "mail", &[25]).await?;
     let labelled = start("labelled", "service:mail:26").await?;
     wait_for_ports(&node.api, "mail", &[26]).await?;
-    ensure!(node.process.output().contains("give each its own --hostname"));
+    node.process.output_with("give each its own --hostname").await?;
     labelled.process.signal("TERM").await?;
     wait_for_ports(&node.api, "mail", &[25]).await
 }

@@ -339,7 +339,7 @@ async fn only_temporary_failures_are_retried() -> Result<()> {
         assert_eq!(collector.spans(path).len(), attempts, "{path}");
     }
     assert_has(&collector.exports()[0]["headers"], json!({"x-key": "k"}));
-    assert!(node.process.output().contains("the collector responded with 503"));
+    node.process.output_with("the collector responded with 503").await?;
     Ok(())
 }
 

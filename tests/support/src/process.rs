@@ -55,6 +55,17 @@ impl Process {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Waits until it has printed `text`, and returns all that it has printed. A node writes its log on a thread of its own, so
+    /// a line may appear after the effect that it reports.
+    pub async fn output_with(&self, text: &str) -> Result<String> {
+        super::wait::until(&format!("it prints {text}"), async || {
+            let output = self.output();
+            anyhow::ensure!(output.contains(text), "{output}");
+            Ok(output)
+        })
+        .await
+    }
+
     /// The id, while it runs.
     pub fn id(&self) -> Option<u32> {
         self.child.id()
