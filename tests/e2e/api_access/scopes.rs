@@ -59,6 +59,11 @@ async fn a_scoped_token_sees_only_its_own_once_the_api_is_locked() -> Result<()>
     })
     .await?;
     send(node.http, request(Method::GET, "shop.localhost", "/", "")).await?;
+    until("the request is counted", async || {
+        ensure!(body(&node.api, "/metrics").await?.contains("route=\"shop.localhost:http\""));
+        Ok(())
+    })
+    .await?;
     let read = ["shop/", "com.roo.host:shop.", "com.roo.service:shop:"];
     let shop = add_token(&node, json!({ "name": "app", "read": read })).await?;
     let single = ["/roo/v1/certs/bank.localhost", "/roo/v1/services/bank/1", &format!("/roo/v1/leases/{}", leases[1])];

@@ -93,8 +93,12 @@ async fn aioquic_is_served_and_its_requests_are_logged_and_counted() -> Result<(
     .await?;
     ensure!(line["protocol"] == "HTTP/3.0" && line["tls"] == "TLSv1_3" && line["client"] == "127.0.0.1", "{line}");
     ensure!(line["received_bytes"] == 300_000 && line["sent_bytes"] == 300_000 && line["end"] == "whole", "{line}");
-    let metrics = site.node.api.get("/metrics").await?.text();
-    ensure!(metrics.contains("method=\"GET\",proto=\"3\"} 22"), "{metrics}");
+    let metrics = until("all requests are counted", async || {
+        let metrics = site.node.api.get("/metrics").await?.text();
+        ensure!(metrics.contains("method=\"GET\",proto=\"3\"} 22"), "{metrics}");
+        Ok(metrics)
+    })
+    .await?;
     ensure!(metrics.contains("roo_http3_protocol_errors_total 0"), "{metrics}");
     Ok(())
 }
