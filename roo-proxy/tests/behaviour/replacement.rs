@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use roo_proxy::Endpoint;
 use tokio::task::JoinHandle;
 
-use crate::bench::{Bench, SOON, loopback, until};
+use crate::bench::{Bench, SOON, until};
 use crate::client::{Raw, field, get, raw, status};
+use crate::ports::{at, free};
 use crate::services::endpoint;
 use crate::upstream::{Upstream, nobody};
 
@@ -66,9 +67,7 @@ async fn requests_wait_while_the_only_task_is_replaced() {
 
 #[tokio::test]
 async fn a_task_that_has_just_been_started_may_not_listen_yet() {
-    let place = std::net::TcpListener::bind(loopback()).unwrap();
-    let address = place.local_addr().unwrap();
-    drop(place);
+    let address = at(free());
     let bench = Bench::start();
     route(&bench, address);
     bench.tasks("shop_web", vec![endpoint(address, 1)]);

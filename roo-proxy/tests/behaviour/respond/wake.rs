@@ -9,8 +9,9 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use super::{HOST, VERSIONS, header, mirror, proxy};
-use crate::bench::{Bench, SOON, eventually, loopback, until};
+use crate::bench::{Bench, SOON, eventually, until};
 use crate::client::{Raw, field, get, request2, status, text};
+use crate::ports::{at, free};
 use crate::services::endpoint;
 use crate::upstream::{Upstream, read_head};
 
@@ -69,9 +70,7 @@ async fn requests_are_held_until_the_service_runs_and_never_go_to_the_instance_t
 
 #[tokio::test]
 async fn a_restarted_instance_with_its_old_address_may_not_listen_yet() {
-    let listener = tokio::net::TcpListener::bind(loopback()).await.unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    let address = at(free());
     let bench = sleeping_proxy(json!({"to": TO}));
     let scaler = async {
         bench.control.request_held().await;

@@ -181,7 +181,7 @@ async fn an_ejected_server_may_pause_an_upload() {
     const BYTES: usize = 8 << 20;
 
     let bench = opening(Config::default());
-    let listener = TcpListener::bind(loopback()).await.unwrap();
+    let listener = TcpListener::bind(at(free())).await.unwrap();
     let to = format!("tcp://{}", listener.local_addr().unwrap());
     let address = serve(&bench, Tcp, json!({"to": to, "connect_timeout": "1s", "ejection": {"backoff": "1m"}})).await;
 
