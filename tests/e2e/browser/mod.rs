@@ -15,6 +15,7 @@ use crate::support::context::Context;
 use crate::support::dns::Dns;
 use crate::support::process::python;
 use crate::support::upstream::Upstream;
+use crate::support::wait::until;
 use crate::support::{Result, cli, ensure};
 
 /// Markup that would run if a page parsed it.
@@ -100,6 +101,13 @@ async fn deployments_are_marked_listed_and_compared() -> Result<()> {
         let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
         node.ready().await?;
         releases::is_known(&node, "shop").await?;
+        // The history dates a route a moment after its write. With a later date, it would be listed above the deployment.
+        until("the route is in the history", async || {
+            let history = node.api.get("/roo/v1/history").await?.json()?;
+            ensure!(history[0]["rule"] == "shop.test:http", "{history}");
+            Ok(())
+        })
+        .await?;
 
         let image = format!("registry.test/team/shop:{HOSTILE}");
         let changes =
