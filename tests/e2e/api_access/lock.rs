@@ -118,6 +118,7 @@ async fn the_setting_unlocks_one_node_once_that_node_knows_its_cluster() -> Resu
     ensure!(refusal.status == 401 && refusal.text().contains("does not know yet"), "{refusal:?}");
 
     let locked = start(&starts[1].clone().default_lock()).await?;
+    gets(&as_caller(&unlocked, None), KEYS, 200).await?;
     ensure!(is_locked(&locked).await? && !is_locked(&unlocked).await?);
     Ok(())
 }
