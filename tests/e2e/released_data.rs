@@ -128,10 +128,19 @@ impl Fixture {
         Ok(Api { address: node.api.address, token: Some(self.text(token)?.to_owned()) })
     }
 
-    /// From version 10 on.
+    /// From version 10 on. After a restore, the node hands over to apply them, which closes its API's connections.
     async fn check_settings(&self, node: &Node) -> Result<()> {
         let Some(expected) = self.expected.get("settings") else { return Ok(()) };
-        until("the settings are stored", async || contains(&stored_settings(node).await?, expected, "settings")).await
+        until("the settings are stored", async || contains(&stored_settings(node).await?, expected, "settings"))
+            .await?;
+
+        until("the node runs with the settings", async || {
+            let nodes = get(&node.api, "/roo/v1/settings").await?["nodes"].take();
+            ensure!(nodes[0]["current"] == true, "{nodes}");
+            Ok(())
+        })
+        .await?;
+        node.ready().await
     }
 
     async fn check_token_scope(&self, node: &Node) -> Result<()> {
