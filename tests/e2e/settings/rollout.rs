@@ -36,6 +36,18 @@ async fn certificate(node: &Node) -> Result<String> {
     node.api.value("com.roo.cache:secure.localhost").await?.context("no certificate")
 }
 
+/// After a change has ended, the former process still accepts connections until it begins to drain.
+async fn until_small_headers(nodes: &[Node], expected: bool) -> Result<()> {
+    for node in nodes {
+        until("the node responds with the expected limit", async || {
+            ensure!(has_small_headers(node).await? == expected);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 /// Each handover of a node lasts from its decision until the next process listens.
 fn handovers(node: &Node) -> Vec<(String, String)> {
     let mut handovers = Vec::new();
@@ -69,13 +81,7 @@ async fn changes_and_a_rollback_cost_no_request() -> Result<()> {
     let error = refused(first, &["set", "otlp-endpoint=http://127.0.0.1:9", "header-bytes=64k"]).await?;
     ensure!(error.contains("node third cannot start with it") && error.contains("--trace is off"), "{error}");
     assert_eq!(setting(first, "otlp-endpoint").await?["stored"], Value::Null);
-    for node in &cluster.nodes {
-        until("the former value has returned", async || {
-            ensure!(has_small_headers(node).await?);
-            Ok(())
-        })
-        .await?;
-    }
+    until_small_headers(&cluster.nodes, true).await?;
 
     ok(&cluster.nodes[1], &["config", "unset", "header-bytes"]).await?;
     for mut load in loads {
@@ -83,13 +89,16 @@ async fn changes_and_a_rollback_cost_no_request() -> Result<()> {
         load.end().await?;
     }
     assert_eq!(certificate(first).await?, issued);
-    for node in &cluster.nodes {
-        ensure!(!has_small_headers(node).await?);
-    }
+    until_small_headers(&cluster.nodes, false).await?;
 
-    let mut all: Vec<_> = cluster.nodes.iter().flat_map(handovers).collect();
+    let mut all = until("the handovers are logged", async || {
+        let all: Vec<_> = cluster.nodes.iter().flat_map(handovers).collect();
+        ensure!(all.len() >= 6, "{all:#?}");
+        Ok(all)
+    })
+    .await?;
     all.sort();
-    ensure!(all.len() >= 6 && all.windows(2).all(|pair| pair[0].1 <= pair[1].0), "{all:#?}");
+    ensure!(all.windows(2).all(|pair| pair[0].1 <= pair[1].0), "{all:#?}");
     Ok(())
 }
 
@@ -149,8 +158,5 @@ async fn a_node_that_is_killed_during_its_handover_does_not_block_the_others() -
         Ok(())
     })
     .await?;
-    for node in &cluster.nodes[..2] {
-        ensure!(has_small_headers(node).await?);
-    }
-    Ok(())
+    until_small_headers(&cluster.nodes[..2], true).await
 }
