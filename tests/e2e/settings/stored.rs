@@ -196,7 +196,11 @@ async fn only_administrators_reach_the_settings_and_nobody_sees_a_credential() -
     let change = node.api.get("/roo/v1/settings/changes").await?.json()?[0].take();
     assert_eq!(change["set"], json!({ "idle-timeout": "2m", "notify": "<redacted>" }));
     let is_audited = |line: &str| line.contains("roo::audit") && line.contains(r#"["set idle-timeout","set notify"]"#);
-    ensure!(node.process.output().lines().any(is_audited), "{}", node.process.output());
+    until("the change is audited", async || {
+        ensure!(node.process.output().lines().any(is_audited), "{}", node.process.output());
+        Ok(())
+    })
+    .await?;
 
     let token = ok(&node, &["token", "add", "all-keys", "--read", "", "--write", ""]).await?;
     let all_keys = Api { address: node.api.address, token: Some(token.trim().to_owned()) };
