@@ -1,5 +1,6 @@
 //! `roo config` on one node: what can be stored, what wins, and who may see it.
 
+use std::fs::File;
 use std::process::Stdio;
 
 use anyhow::Context as _;
@@ -235,7 +236,12 @@ async fn a_node_starts_after_a_crash_without_the_values_that_it_can_no_longer_us
     set(&node, &[&[SMALL_HEADERS, "acme-dns=desec"], &login[..]].concat()).await?;
     node.process.kill().await?;
 
-    let node = until("the data directory is free", async || plain.spawn().await).await?;
+    // The serving process ends a moment after its supervisor.
+    let lock = File::open(context.path("node").join("lock"))?;
+    until("the data directory is free", async || Ok(lock.try_lock()?)).await?;
+    lock.unlock()?;
+
+    let node = plain.spawn().await?;
     node.ready().await?;
     ensure!(has_small_headers(&node).await?);
     until("the status says why", async || {
