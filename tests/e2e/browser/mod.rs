@@ -118,6 +118,7 @@ async fn deployments_are_marked_listed_and_compared() -> Result<()> {
             cli::ok(&node, &["route", "wait", "shop.test"]).await?;
             releases::visit_often(&node, "/", 15).await?;
             releases::visit_often(&node, "/cart", 5).await?;
+            releases::has_counted(&node, 20 * count as u64).await?;
         }
         drive("deployments.py", &[node], &upstream).await
     })

@@ -54,6 +54,16 @@ pub async fn visit_often(node: &Node, path: &str, count: usize) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the nodes have counted so many requests for `shop.test`. A request is recorded after its response.
+pub async fn has_counted(node: &Node, requests: u64) -> Result<()> {
+    until("the requests are counted", async || {
+        let top = node.api.get("/roo/v1/top?rule=shop.test").await?.json()?;
+        ensure!(top["requests"].as_u64() >= Some(requests), "{top}");
+        Ok(())
+    })
+    .await
+}
+
 /// Waits until Roo knows the service's first image.
 pub async fn is_known(node: &Node, service: &str) -> Result<()> {
     until("the service is recorded", async || {
@@ -92,6 +102,7 @@ async fn a_version_with_more_errors_fails_the_watch_and_its_rollback_passes() ->
             Wait::start(node, &["shop.test"])?.ends(0, "is ready").await?;
             visit_often(node, "/cart", 50).await?;
         }
+        has_counted(&nodes[1], 100).await?;
 
         daemon.change(|state| run(state, "shop:2", 2, "completed"));
         has_deployments(&nodes[1], &["shop:1 to shop:2"]).await?;
@@ -177,6 +188,7 @@ async fn the_wait_fails_for_a_root_only_if_it_has_worked_for_that_route() -> Res
         Ok(())
     })
     .await?;
+    has_counted(&node, 1).await?;
     node.route("shop.test:http", &bad.url()).await?;
     Wait::start(&node, &["shop.test"])?.ends(1, "`GET /` has answered 500").await?;
 
