@@ -160,6 +160,7 @@ async fn a_broken_root_fails_the_wait_after_a_restart_and_the_alert_names_the_de
         daemon.change(|state| run(state, "registry.test/shop:2", 2, "completed"));
         let node = start.spawn().await?;
         node.ready().await?;
+        has_deployments(&node, &["shop:1 to registry.test/shop:2"]).await?;
         Wait::start(&node, &["shop.test"])?.ends(1, "worked before, but now `GET /` has answered 500").await?;
 
         visit(&node, "shop.test", "/").await?;
@@ -223,11 +224,14 @@ async fn a_new_image_of_a_container_is_a_deployment_for_those_who_read_its_route
         is_known(&node, "shop").await?;
 
         // A pull moves the tag; the same image is started again; then come the new image and the old one.
-        for (number, image, id) in [(1, "sha256:aa", "aa"), (2, "shop", "aa"), (3, "shop", "bb"), (4, "shop:1", "aa")] {
+        let deployments = ["shop@aa to shop@bb", "shop back shop:1"];
+        for (number, image, id, count) in
+            [(1, "sha256:aa", "aa", 0), (2, "shop", "aa", 0), (3, "shop", "bb", 1), (4, "shop:1", "aa", 2)]
+        {
             daemon.change(|state| state.containers = of(number, image, id));
             served_by(&node, "shop.test", number).await?;
+            has_deployments(&node, &deployments[..count]).await?;
         }
-        has_deployments(&node, &["shop@aa to shop@bb", "shop back shop:1"]).await?;
 
         node.route("other.test:http", &format!("http://shop:{PORT}")).await?;
         for (host, sees) in [("shop.test", true), ("other.test", false)] {
