@@ -45,6 +45,11 @@ pub(super) async fn send_raw(node: &Node, bytes: &[u8]) -> Result<String> {
     Ok(response)
 }
 
+/// Whether a request that has not failed took long enough for the record.
+fn is_only_slow(request: &Value) -> bool {
+    request["status"].as_u64() < Some(500) && request["duration_ms"].as_f64() >= Some(1000.0)
+}
+
 /// Some fields of each item of a list.
 pub(super) fn columns(list: &Value, names: &[&str]) -> Value {
     list.as_array()
@@ -81,8 +86,13 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
     let fields = ["client", "cause", "rule"];
     assert_eq!(columns(&by_status("500").await?, &fields), json!([["192.0.2.0", "upstream-status", "shop.test:http"]]));
     until("the CLI prints the failures", async || {
+        // On a busy machine, the other requests may have been slow.
+        let recorded = api.get("/roo/v1/requests").await?.json()?["requests"].take();
+        let slow = recorded.as_array().into_iter().flatten().filter(|it| is_only_slow(it)).count();
+
         let text = ok(&nodes[0], &["tail", "--no-follow"]).await?;
-        ensure!(text.lines().count() == 2 && text.contains("GET dead.test/pay;jsessionid=*** cause=upstream-refused"));
+        ensure!(text.lines().count() == 2 + slow, "{text}");
+        ensure!(text.contains("GET dead.test/pay;jsessionid=*** cause=upstream-refused"), "{text}");
         assert!(!text.contains("4242&") && !text.contains("hunter2"), "{text}");
         Ok(())
     })
@@ -103,7 +113,13 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
         .spawn()?;
     let mut lines = BufReader::new(tail.stdout.take().expect("a pipe")).lines();
     let mut next = async || -> Result<Value> {
-        Ok(serde_json::from_str(&timeout(PATIENCE, lines.next_line()).await??.unwrap_or_default())?)
+        loop {
+            let line = timeout(PATIENCE, lines.next_line()).await??.unwrap_or_default();
+            let request: Value = serde_json::from_str(&line)?;
+            if !(request["path"] == "/200" && is_only_slow(&request)) {
+                return Ok(request);
+            }
+        }
     };
     assert_eq!(next().await?["status"], 500);
     for node in [&nodes[0], &nodes[2]] {
