@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use crate::bench::{Bench, until};
+use crate::bench::{Bench, eventually, until};
 use crate::client::{Raw, full, get, request2, status, text};
 use crate::upstream::Upstream;
 
@@ -31,12 +31,15 @@ async fn connections_are_shown_with_what_they_wait_for() {
     let handshaking = Raw::connect(bench.https).await;
     until("all are there", || bench.control.stats().connections == 3).await;
 
+    // A connection is counted when it is accepted, and listed once its task has started.
+    eventually("all are listed", async || bench.control.connections(10).await.len() >= 3).await;
     // The client's end of a handshake is done before ours.
-    let mut views = bench.control.connections(10).await;
-    while !views.iter().any(|view| view.protocol == Some("HTTP/2") && view.state == "idle") {
-        tokio::task::yield_now().await;
-        views = bench.control.connections(10).await;
-    }
+    eventually("the HTTP/2 connection is idle", async || {
+        let views = bench.control.connections(10).await;
+        views.iter().any(|view| view.protocol == Some("HTTP/2") && view.state == "idle")
+    })
+    .await;
+    let views = bench.control.connections(10).await;
     assert_eq!(views.len(), 3, "{views:#?}");
     let view = |listener, protocol| views.iter().find(|v| v.listener == listener && v.protocol == protocol).unwrap();
     let plain = view("http", Some("HTTP/1.1"));
@@ -57,11 +60,8 @@ async fn connections_are_shown_with_what_they_wait_for() {
     assert_eq!((&*views[0].route, views[0].state), ("a.test:http", "in"), "{views:#?}");
     release.notify_one();
     waiting.read_until("done").await;
-    let mut views = bench.control.upstreams(10).await;
-    while views[0].idle != 1 {
-        tokio::task::yield_now().await;
-        views = bench.control.upstreams(10).await;
-    }
+    eventually("the upstream connection is idle", async || bench.control.upstreams(10).await[0].idle == 1).await;
+    let views = bench.control.upstreams(10).await;
     assert_eq!(views[0].active, 0, "{views:#?}");
 
     release.notify_one();
