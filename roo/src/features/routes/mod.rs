@@ -321,7 +321,11 @@ impl RouteCache {
                 sender.send_replace(builder.state.clone());
             }
         });
+        Self::of_state(state)
+    }
 
+    /// One that has only `state`.
+    fn of_state(state: watch::Receiver<State>) -> Self {
         let overrides = mpsc::channel(1).0;
         Self(Opaque::new(Channels { pages: watch::channel(None).1, state, turns: Arc::default(), overrides }))
     }

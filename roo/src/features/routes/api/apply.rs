@@ -156,7 +156,9 @@ impl From<Error> for ApiError {
             Error::Unconfirmed(losses) => Self::new(StatusCode::CONFLICT, "protection-lost", message)
                 .hint("nothing was changed; confirm it with --yes (`\"yes\": true`)")
                 .details(ErrorDetails { losses: Some(losses), ..ErrorDetails::default() }),
-            Error::Contended => Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).hint("apply it again"),
+            Error::Contended | Error::Loading => {
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).hint("apply it again")
+            }
             Error::Refused(_) => Self::new(StatusCode::FORBIDDEN, "not-allowed", message),
             Error::Full(refusal) | Error::Level(refusal) => crate::api::write::refused(refusal),
             Error::Stopping => roo_kv::Error::ShuttingDown.into(),

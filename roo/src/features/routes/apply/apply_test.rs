@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roo_kv::{Scan, Secret};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::*;
-use crate::features::routes::Writer;
 use crate::features::routes::file::{RouteFile, Source};
+use crate::features::routes::{State, Writer};
 use crate::store::testing;
 
 const ANN: &str = "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
@@ -184,5 +185,19 @@ async fn of_concurrent_applies_one_wins_whole() {
     let last = if first.revision > second.revision { &files[0] } else { &files[1] };
     let again = node.apply(last, false).await.unwrap();
     assert_eq!((again.changes.len(), again.unchanged), (0, 1), "the last apply has pruned the other's route");
+    node.applier.store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_lacks_the_latest_routes_says_so() {
+    let mut node = Node::start().await;
+    node.apply(&json!({ "routes": { "a.test": "a:80" } }), false).await.unwrap();
+
+    // Without a sender, this state never gets the route, and the apply does not wait for it.
+    let (_, empty) = watch::channel(State::default());
+    node.applier.routes = RouteCache::of_state(empty);
+
+    let error = node.apply(&json!({ "routes": { "b.test": "b:80" } }), false).await.unwrap_err();
+    assert_eq!(error.to_string(), "this node is still loading routes");
     node.applier.store.shutdown().await;
 }

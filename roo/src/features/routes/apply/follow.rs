@@ -173,7 +173,7 @@ impl Follower {
             let Some(record) = self.register(&own).await? else { return Ok(None) };
             match self.applier.apply(request.clone(), Arc::new(Node { record })).await {
                 // Nodes that start together all write the record.
-                Err(Error::Contended) => sleep(POLL_INTERVAL).await,
+                Err(Error::Contended | Error::Loading) => sleep(POLL_INTERVAL).await,
                 outcome => return outcome.map(Some),
             }
         }

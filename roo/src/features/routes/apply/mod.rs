@@ -87,6 +87,8 @@ pub(crate) enum Error {
     Unconfirmed(Vec<String>),
     #[error("other writes kept changing the same entries")]
     Contended,
+    #[error("this node is still loading routes")]
+    Loading,
     #[error(transparent)]
     Full(write_check::Refusal),
     #[error(transparent)]
@@ -157,7 +159,7 @@ impl Applier {
         let current = Current::read(&self.store, self.vault.clone()).await?;
         let seen = last.map(|entry| entry.mod_revision);
         let due = current.last_write().max(seen).unwrap_or_default();
-        let state = self.routes.state_when(|state| state.revision() >= due).await.ok_or(Error::Contended)?;
+        let state = self.routes.state_when(|state| state.revision() >= due).await.ok_or(Error::Loading)?;
         let planning = (name.clone(), request.clone(), caller.clone(), state);
         let planned = spawn_blocking(move || {
             let (name, request, caller, state) = planning;
