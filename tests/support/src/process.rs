@@ -41,6 +41,8 @@ impl Process {
     pub fn spawn(mut command: Command, log: &Path) -> Result<Self> {
         let file = std::fs::File::options().create(true).append(true).open(log)?;
         let child = command
+            // With this variable, Python writes each argument of `print` by itself, and a test could read half a line.
+            .env_remove("PYTHONUNBUFFERED")
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
             .stderr(file)
