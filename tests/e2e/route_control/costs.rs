@@ -5,8 +5,10 @@ use anyhow::Context as _;
 use super::*;
 use crate::support::upstream::Upstream;
 
+/// On a busy machine, it may take longer to load these routes than a write waits for them, so its timers are slow.
 async fn capped(context: &Context) -> Result<Node> {
-    start(&Start::new(context, "node").secret()?.under(["prlimit", "--data=1073741824"].map(str::to_owned))).await
+    let node = Start::new(context, "node").secret()?.slow_timers()?;
+    start(&node.under(["prlimit", "--data=1073741824"].map(str::to_owned))).await
 }
 
 fn peak_mib(node: &Node) -> Result<usize> {
