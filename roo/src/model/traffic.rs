@@ -118,12 +118,6 @@ pub(crate) struct MissingNode {
     pub(crate) address: String,
 }
 
-impl MissingNode {
-    pub(crate) fn warning(&self) -> String {
-        format!("node {} ({}) does not answer, so its requests are missing", self.id, self.address)
-    }
-}
-
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Health {
     #[schemars(extend("enum" = ["up", "degraded", "down", "sleeping", "unknown", "none"]))]

@@ -15,6 +15,7 @@ use crate::support::cli::ok;
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::dns::Dns;
+use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
@@ -138,7 +139,32 @@ async fn the_watch_names_a_node_that_does_not_answer() -> Result<()> {
 
     cluster.nodes[2].stop().await?;
     let wait = Wait::start(&cluster.nodes[0], &["shop.test", "--watch", "1s"])?;
-    wait.ends(0, "does not answer, so its requests are missing").await
+    wait.ends(0, "did not answer during the watch, so requests may be missing").await
+}
+
+#[tokio::test]
+async fn a_failing_watch_names_a_node_that_has_returned() -> Result<()> {
+    let context = Context::new();
+    let mut cluster = Cluster::start(&context, 3, &[]).await?;
+    let upstream = Upstream::serve(async |request: http::Request<_>| {
+        let response = Response::builder().status(if request.uri() == "/cart" { 500 } else { 200 });
+        response.body(Full::from("shop")).expect("a response")
+    })
+    .await?;
+    cluster.nodes[0].route("shop.test:http", &upstream.url()).await?;
+    Wait::start(&cluster.nodes[0], &["shop.test"])?.ends(0, "is ready").await?;
+    visit_often(&cluster.nodes[0], "/", 50).await?;
+    has_counted(&cluster.nodes[0], 50).await?;
+
+    let id = cluster.nodes[2].api.status().await?["node"].as_str().expect("an id").to_owned();
+    cluster.nodes[2].stop().await?;
+    let mut wait = Wait::start(&cluster.nodes[0], &["shop.test", "--watch", "10m"])?;
+    wait.prints("watching the traffic of shop.test").await?;
+
+    cluster.nodes[2] = cluster.starts[2].spawn().await?;
+    cluster.nodes[2].ready().await?;
+    visit_often(&cluster.nodes[0], "/cart", 20).await?;
+    wait.ends(1, &format!("before; node {id} (")).await
 }
 
 #[tokio::test]

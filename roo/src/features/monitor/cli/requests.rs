@@ -49,8 +49,8 @@ impl Selection {
 }
 
 pub(super) fn warn_of_missing(nodes: &AnsweringNodes, reported: &[MissingNode]) {
-    for node in nodes.missing.iter().filter(|node| reported.iter().all(|it| it.id != node.id)) {
-        output::warn(node.warning());
+    for MissingNode { id, address } in nodes.missing.iter().filter(|node| reported.iter().all(|it| it.id != node.id)) {
+        output::warn(format_args!("node {id} ({address}) does not answer, so its requests are missing"));
     }
 }
 

@@ -39,8 +39,8 @@ struct WatchedRoute {
     /// The counts when the watch began, and the latest ones, by the start of their minute.
     first: BTreeMap<u64, Counts>,
     latest: BTreeMap<u64, Counts>,
-    /// The nodes that did not answer the latest poll.
-    missing: Vec<MissingNode>,
+    /// A warning for each node that has missed a poll. If it has crashed, its latest requests stay missing after its return.
+    warnings: BTreeSet<String>,
 }
 
 /// Watches the routes of targets that are ready. A target whose route has become worse gets the state `failed`. Returns the
@@ -63,10 +63,13 @@ pub(super) async fn run(
         is_last = began.elapsed() >= duration;
 
         for (state, routes) in states.iter_mut().zip(&mut targets) {
-            // A node may restart meanwhile. The next poll has the same requests, so only the last one must succeed.
-            let polled = poll(client, routes).await;
-            if is_last {
-                polled?;
+            for route in routes.iter_mut() {
+                match Traffic::get(client, &route.rule).await {
+                    Ok(traffic) => route.update(&traffic),
+                    Err(failure) if is_last => return Err(failure),
+                    // The node that is asked may restart meanwhile, so only the last poll must succeed.
+                    Err(_) => route.warnings.extend([missed_poll("the API")]),
+                }
             }
 
             if let Some(reason) = worse_route(routes) {
@@ -94,7 +97,8 @@ async fn begin(client: &ClientArgs, rules: &[String]) -> Result<Vec<WatchedRoute
                 .unwrap_or(Counts { requests: comparison.before.requests, errors: comparison.before.errors }),
             None => first.values().copied().sum(),
         };
-        routes.push(WatchedRoute { rule: rule.clone(), former, latest: first.clone(), first, missing: Vec::new() });
+        let warnings = traffic.warnings().collect();
+        routes.push(WatchedRoute { rule: rule.clone(), former, latest: first.clone(), first, warnings });
     }
 
     // A new route of a host, such as a canary, is compared with the host's other routes.
@@ -103,24 +107,16 @@ async fn begin(client: &ClientArgs, rules: &[String]) -> Result<Vec<WatchedRoute
     Ok(routes)
 }
 
-async fn poll(client: &ClientArgs, routes: &mut [WatchedRoute]) -> Result<(), Failure> {
-    for route in routes {
-        let traffic = Traffic::get(client, &route.rule).await?;
-        for (minute, counts) in traffic.minutes() {
-            // The counts fall when a node restarts or does not answer.
-            let known = route.latest.entry(minute).or_default();
-            if counts.requests >= known.requests {
-                *known = counts;
-            }
-        }
-        route.missing = traffic.nodes.missing;
-    }
-    Ok(())
+fn missed_poll(who: &str) -> String {
+    format!("{who} did not answer during the watch, so requests may be missing")
 }
 
 fn worse_route(routes: &[WatchedRoute]) -> Option<String> {
     let route = routes.iter().find(|route| route.verdict() == Verdict::Worse)?;
-    Some(format!("{}; `roo tail {}` shows the failed requests", route.describe(), ShellWord(&route.rule)))
+    let mut parts = vec![route.describe()];
+    parts.extend(route.warnings.iter().cloned());
+    parts.push(format!("`roo tail {}` shows the failed requests", ShellWord(&route.rule)));
+    Some(parts.join("; "))
 }
 
 /// Reports the routes that have passed. Returns warnings if no route had enough requests, and for nodes that did not answer.
@@ -138,12 +134,23 @@ fn conclude(client: &ClientArgs, target: &str, routes: &[WatchedRoute]) -> Vec<S
         Some(_) => Vec::new(),
     };
 
-    let missing: BTreeSet<String> = routes.iter().flat_map(|route| &route.missing).map(MissingNode::warning).collect();
-    warnings.extend(missing);
+    let of_routes: BTreeSet<String> = routes.iter().flat_map(|route| route.warnings.clone()).collect();
+    warnings.extend(of_routes);
     warnings
 }
 
 impl WatchedRoute {
+    fn update(&mut self, traffic: &Traffic) {
+        for (minute, counts) in traffic.minutes() {
+            // The counts fall when a node restarts or does not answer.
+            let known = self.latest.entry(minute).or_default();
+            if counts.requests >= known.requests {
+                *known = counts;
+            }
+        }
+        self.warnings.extend(traffic.warnings());
+    }
+
     fn new_counts(&self) -> Counts {
         let began = self.first.keys().next_back().copied().unwrap_or_default();
         let earlier = self.first.get(&began).copied().unwrap_or_default();
@@ -163,6 +170,10 @@ impl WatchedRoute {
 impl Traffic {
     async fn get(client: &ClientArgs, rule: &str) -> Result<Self, Failure> {
         Ok(client.get(&format!("/roo/v1/traffic/{}", escape(rule))).await?.body)
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        self.nodes.missing.iter().map(|MissingNode { id, address }| missed_poll(&format!("node {id} ({address})")))
     }
 
     fn minutes(&self) -> BTreeMap<u64, Counts> {
