@@ -11,6 +11,8 @@ pub(crate) mod yaml;
 
 use std::time::Duration;
 
+use roo_route::policy::REDACTED;
+
 /// The most characters of a value that an error message repeats.
 const QUOTED_CHARS_MAX: usize = 200;
 /// The most characters of a library's error message, which may repeat the value.
@@ -31,9 +33,24 @@ pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     roo_docker::parse_bool(text).ok_or_else(|| format!("invalid value {}: expected true or false", quote(text)))
 }
 
-/// `text` in backticks for an error message, shortened and with control characters escaped.
+/// `text` in backticks for an error message: shortened, with control characters escaped, and without a URL's password.
 pub(crate) fn quote(text: &str) -> String {
-    format!("`{}`", printable_start(text, QUOTED_CHARS_MAX))
+    format!("`{}`", printable_start(&without_url_users(text), QUOTED_CHARS_MAX))
+}
+
+/// Redacts the user and the password of each URL in `text`, also of one that is invalid.
+pub(crate) fn without_url_users(text: &str) -> String {
+    let mut parts = text.split("://");
+    let start = parts.next().unwrap_or_default().to_owned();
+    let locations = parts.map(|location| {
+        // A path may have an `@` too, as in `/lists@main/tor.txt`.
+        let authority = location.split('/').next().unwrap_or_default();
+        match authority.rfind('@') {
+            Some(at) => format!("://{REDACTED}{}", &location[at..]),
+            None => format!("://{location}"),
+        }
+    });
+    std::iter::once(start).chain(locations).collect()
 }
 
 /// A parser's error message, shortened and with control characters escaped.

@@ -175,10 +175,17 @@ impl Definition {
     }
 }
 
-/// Whether `text` is written as flags and variables are: in one case, and without other signs than `-` and `_`.
+/// Whether `text` is written as flags and variables are: in one case, as short words between `-` and `_`, and with few digits.
+/// A hexadecimal token or a UUID is not.
 fn is_like_a_name(text: &str) -> bool {
+    const WORD_BYTES_MAX: usize = 15;
+    /// As in `rfc2136`.
+    const DIGITS_MAX: usize = 4;
+
     let has_one_case = text == text.to_ascii_lowercase() || text == text.to_ascii_uppercase();
-    has_one_case && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    let is_word = |word: &str| word.len() <= WORD_BYTES_MAX && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let digits = text.bytes().filter(u8::is_ascii_digit).count();
+    has_one_case && digits <= DIGITS_MAX && text.split(['-', '_']).all(is_word)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::record::Record;
 use super::running::Running;
 use crate::config::stored::Definition;
 use crate::context::Context;
+use crate::input::without_url_users;
 
 const TOPIC: &str = "settings/1";
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -105,18 +106,11 @@ fn without_secrets(name: &str, text: &str) -> String {
 
 /// Redacts the user, the password and the query of each URL in a list.
 pub(super) fn without_url_credentials(text: &str) -> String {
-    let items = text.split(',').map(|item| {
-        let Some((scheme, rest)) = item.split_once("://") else { return item.to_owned() };
-        let rest = rest.split_once('?').map_or(rest.to_owned(), |(location, _)| format!("{location}?{REDACTED}"));
-
-        // A path may have an `@` too, as in `/lists@main/tor.txt`.
-        let authority = rest.split('/').next().unwrap_or_default();
-        match authority.rfind('@') {
-            Some(at) => format!("{scheme}://{REDACTED}{}", &rest[at..]),
-            None => format!("{scheme}://{rest}"),
-        }
+    let items = text.split(',').map(|item| match item.split_once('?') {
+        Some((location, _)) if location.contains("://") => format!("{location}?{REDACTED}"),
+        _ => item.to_owned(),
     });
-    items.collect::<Vec<_>>().join(",")
+    without_url_users(&items.collect::<Vec<_>>().join(","))
 }
 
 #[cfg(test)]
