@@ -265,7 +265,8 @@ async fn a_name_that_handshakes_wait_for_comes_before_the_others_once() -> Resul
     let context = Context::new();
     let port = common_port()?;
     let pebble = Pebble::start(&context, port, Ipv4Addr::LOCALHOST).await?;
-    let start = ordering_at(Start::new(&context, "node").http(port), &pebble.directory(), &pebble.ca_file);
+    let ca = pebble.counted().await?;
+    let start = ordering_at(Start::new(&context, "node").http(port), &ca.directory(), &pebble.ca_file);
     let node = start.args(["--acme-challenge", "http-01"]).spawn().await?;
     node.ready().await?;
     let upstream = Upstream::saying("at last").await?;

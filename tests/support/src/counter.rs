@@ -37,6 +37,9 @@ pub struct Counter {
 struct Shared {
     book: Mutex<Book>,
     gate: watch::Sender<Gate>,
+    /// Held while the server works on a request. Pebble 2.4.0 can deadlock if it handles a new order, the read of an
+    /// authorization and a write, such as a new account, at the same time.
+    turn: tokio::sync::Mutex<()>,
 }
 
 /// What becomes of the next answer that tells of a new order.
@@ -77,7 +80,11 @@ impl Counter {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let shared = Arc::new(Shared { book: Mutex::default(), gate: watch::Sender::new(Gate::Open) });
+        let shared = Arc::new(Shared {
+            book: Mutex::default(),
+            gate: watch::Sender::new(Gate::Open),
+            turn: tokio::sync::Mutex::default(),
+        });
         let door = shared.clone();
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -177,8 +184,12 @@ async fn exchange(
         let problem = r#"{"type": "urn:ietf:params:acme:error:caa", "detail": "forbidden", "status": 403}"#;
         return Ok(Response::builder().status(StatusCode::FORBIDDEN).body(Full::from(problem))?);
     }
+
+    let turn = shared.turn.lock().await;
     let (head, body) = sender.send_request(Request::from_parts(head, Full::from(asked.clone()))).await?.into_parts();
     let body = body.collect().await?.to_bytes();
+    drop(turn);
+
     let location = head.headers.get(LOCATION).and_then(|url| url.to_str().ok());
     match (ordered(&asked), location) {
         (Some(names), Some(url)) if head.status == StatusCode::CREATED => {

@@ -104,7 +104,7 @@ impl Pebble {
         Ok(pebble)
     }
 
-    /// A door to it that counts orders.
+    /// A proxy that counts orders, and forwards one request at a time. Without it, three concurrent orders can deadlock Pebble.
     pub async fn counted(&self) -> Result<Counter> {
         Counter::start(self.acme, self.client.clone(), &self.ca_file, &self.key_file).await
     }

@@ -8,6 +8,7 @@ use tokio::process::Command;
 use crate::support::Result;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
+use crate::support::counter::Counter;
 use crate::support::dns::Dns;
 use crate::support::knot::{self, Knot};
 use crate::support::pebble::Pebble;
@@ -21,6 +22,7 @@ pub struct Mock {
     /// Prints a line for each request.
     pub apis: Process,
     pebble: Pebble,
+    ca: Counter,
     proxy: SocketAddr,
 }
 
@@ -38,10 +40,11 @@ impl Mock {
         // By default, Pebble reuses half of the authorizations, and such a renewal writes no record.
         let environment = [("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "10"), ("PEBBLE_AUTHZREUSE", "0")];
         let pebble = Pebble::start_with(&context, (1, 1), dns, knot.address, &environment).await?;
+        let ca = pebble.counted().await?;
         until("the mock listens", async || Ok(tokio::net::TcpStream::connect(proxy).await?))
             .await
             .with_context(|| apis.output())?;
-        Ok(Self { context, knot, apis, pebble, proxy })
+        Ok(Self { context, knot, apis, pebble, ca, proxy })
     }
 
     /// A node that reaches every provider through the proxy.
@@ -54,7 +57,7 @@ impl Mock {
         let (ca_file, dns) = (self.pebble.ca_file.display().to_string(), self.knot.address.to_string());
         let start = Start::new(&self.context, name)
             .without_authority()
-            .args(["--acme-directory", &self.pebble.directory(), "--acme-ca-file", &ca_file])
+            .args(["--acme-directory", &self.ca.directory(), "--acme-ca-file", &ca_file])
             .args(["--acme-challenge", "dns-01", "--acme-probe=false", "--acme-dns", writer])
             .args(["--acme-resolver", &dns, "--acme-dns-servers", &dns, "--acme-dns-delay", "0"])
             .environment("ROO_LOG", "debug")
