@@ -1,7 +1,7 @@
 //! Upstream names, asked of a DNS server of our own.
 
 use std::collections::HashMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use tokio::net::UdpSocket;
 
 use crate::bench::{Bench, SOON, loopback};
 use crate::client::{field, get, status};
+use crate::ports::free;
 use crate::upstream::Upstream;
 
 type Records = Arc<Mutex<HashMap<String, Vec<Ipv4Addr>>>>;
@@ -143,7 +144,8 @@ async fn a_name_that_is_no_service_is_asked_for_itself() {
 
 #[tokio::test]
 async fn localhost_means_both_families() {
-    let upstream = Upstream::echo_at("[::1]:0".parse().unwrap(), "six").await;
+    // With port 0, the kernel could give the same number to a listener on 127.0.0.1, such as the proxy's own.
+    let upstream = Upstream::echo_at((Ipv6Addr::LOCALHOST, free()).into(), "six").await;
     let bench = Bench::start();
     bench.routes(&[("shop.test:http", format!("http://localhost:{}", upstream.address.port()))]);
     for _ in 0..4 {
