@@ -172,7 +172,7 @@ impl Follower {
         loop {
             let Some(record) = self.register(&own).await? else { return Ok(None) };
             match self.applier.apply(request.clone(), Arc::new(Node { record })).await {
-                // Nodes that start together all write the record.
+                // Nodes that start together all write the record, and a node that has just started may still load its routes.
                 Err(Error::Contended | Error::Loading) => sleep(POLL_INTERVAL).await,
                 outcome => return outcome.map(Some),
             }
