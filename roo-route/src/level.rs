@@ -6,15 +6,12 @@ use crate::parsed::Parsed;
 use crate::policy::NamedPolicy;
 
 /// The level of the oldest release that a cluster may have. Most routes need no more.
-pub const BASE_LEVEL: u8 = 9;
+pub const BASE_LEVEL: u8 = 10;
 
-/// Earlier releases do not know this key type.
-const RSA_3072: NewField = NewField { name: "certificate_key: rsa3072", level: 10 };
-
-/// A field, or a value of a field, that needs more than [`BASE_LEVEL`].
+/// A field that needs more than [`BASE_LEVEL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewField {
-    /// For messages, such as `certificate_key: rsa3072`.
+    /// For messages, such as `sticky.same_site`.
     pub name: &'static str,
     /// The lowest feature level at which every node understands it.
     pub level: u8,
@@ -28,8 +25,7 @@ impl Route {
 
     /// The field that needs the highest feature level.
     pub fn newest_field(&self) -> Option<NewField> {
-        let key = self.certificate_key.as_deref().filter(|keys| keys.contains("rsa3072")).map(|_| RSA_3072);
-        newest_field(&self.tree()).into_iter().chain(key).max_by_key(|field| field.level)
+        newest_field(&self.tree())
     }
 }
 

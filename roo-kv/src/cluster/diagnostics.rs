@@ -213,7 +213,7 @@ fn old_release_wait(node: &Node, status: &Status) -> Option<Wait> {
         return None;
     }
 
-    let reason = format!("a leader: the members at {} run a release before 0.12.0", addresses.join(", "));
+    let reason = format!("a leader: the members at {} run a release before 0.13.0", addresses.join(", "));
     Some(Wait::new(reason, OLD_RELEASE_FIX))
 }
 

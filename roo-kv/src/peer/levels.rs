@@ -107,7 +107,7 @@ impl Levels {
     /// Refuses a peer whose release does not understand `level`.
     pub(crate) fn require(&self, peer: NodeId, level: u8) -> Result<(), Refusal> {
         if self.lacks(peer, OLDEST_LEVEL) {
-            Err(Refusal::Unable { reason: format!("node {peer} runs a release before 0.12.0; {OLD_RELEASE_FIX}") })
+            Err(Refusal::Unable { reason: format!("node {peer} runs a release before 0.13.0; {OLD_RELEASE_FIX}") })
         } else if self.lacks(peer, level) {
             Err(Refusal::below_level(peer, level))
         } else {

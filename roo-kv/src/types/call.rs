@@ -29,7 +29,7 @@ pub enum CallError {
         timeout: Duration,
     },
     /// The member's release is below [`OLDEST_LEVEL`](crate::OLDEST_LEVEL).
-    #[error("the node runs a release before 0.12.0; {OLD_RELEASE_FIX}")]
+    #[error("the node runs a release before 0.13.0; {OLD_RELEASE_FIX}")]
     Unsupported,
     /// The member has no handler for the topic.
     #[error("the node has no handler for `{topic}`; it is starting, or runs an older release of Roo")]

@@ -17,10 +17,10 @@ use crate::types::id::{ClusterId, NodeId};
 pub const FEATURE_LEVEL: u8 = 11;
 
 /// The level of the previous release, which is the oldest one that may be a peer. No cluster works below this level.
-pub const OLDEST_LEVEL: u8 = 9;
+pub const OLDEST_LEVEL: u8 = 10;
 
 /// What to do about a node whose release is below [`OLDEST_LEVEL`].
-pub const OLD_RELEASE_FIX: &str = "upgrade all nodes to 0.12.0 first, or stop all nodes and upgrade them together";
+pub const OLD_RELEASE_FIX: &str = "upgrade all nodes to 0.13.0 first, or stop all nodes and upgrade them together";
 
 /// The format of the oldest data, and the level of a peer that announces none.
 pub(crate) const FIRST_LEVEL: u8 = 1;

@@ -21,8 +21,6 @@ pub(super) struct NamedPolicies {
     pub(super) exempt: Option<HostPattern>,
     /// The ports on which their client lists cover TCP rules too.
     pub(super) https_ports: Arc<[u16]>,
-    /// See [`RouteTable::set_labels_are_marked`].
-    pub(super) labels_are_marked: bool,
 }
 
 pub(super) struct HostPolicy {
@@ -43,7 +41,6 @@ impl NamedPolicies {
             with_hosts: Arc::default(),
             exempt: None,
             https_ports: Arc::new([Scheme::Https.default_port()]),
-            labels_are_marked: true,
         }
     }
 

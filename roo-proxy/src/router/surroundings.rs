@@ -58,7 +58,7 @@ impl<'a> Surroundings<'a> {
 
         let inherits = |rule: &Placed<'_>| {
             rule.route.source.as_deref().is_some_and(roo_route::is_from_labels)
-                && Reach::of(rule.route, self.policies.labels_are_marked) == Reach::All
+                && Reach::of(rule.route) == Reach::All
                 && !has_opt_out(rule.route)
         };
         deciding.iter().any(inherits).then(|| wildcard.first())

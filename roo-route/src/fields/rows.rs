@@ -144,7 +144,7 @@ fn tls() -> Vec<Field> {
         row("scoped", Flag, "set by Roo if a token without admin rights wrote the route: its bans hold for this route only, `domains.ask` cannot claim names below other hosts, and it serves no directory of `accel_redirect`")
             .without_label().without_flag(),
         row("translated", Flag, "set by Roo on a route from the labels or files of another proxy, which [inherits less](protected-paths.md#inherited-protection)")
-            .without_label().without_flag().since_level(10),
+            .without_label().without_flag(),
     ]
 }
 

@@ -168,7 +168,7 @@ impl Former {
     async fn join(&mut self, via: &str) {
         // That cluster would add this node, which then refuses its leader.
         if self.node.book.node_at(via).is_some_and(|member| self.node.levels.lacks(member, OLDEST_LEVEL)) {
-            let reason = format!("an upgrade of the node at {via}, which runs a release before 0.12.0");
+            let reason = format!("an upgrade of the node at {via}, which runs a release before 0.13.0");
             self.say(Wait::new(reason, OLD_RELEASE_FIX));
             return;
         }

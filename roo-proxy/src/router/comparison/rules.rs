@@ -136,10 +136,8 @@ fn has_same_role(old: &Route, new: &Route) -> bool {
 /// A `PUT` drops a route's `source`, and an apply sets it. That loses no inherited protection, with two exceptions: a route
 /// from labels or an import inherits less than others, and a router of Traefik's file passes its protection to other routes.
 pub(super) fn source_keeps_inheritance(old: &Route, new: &Route) -> bool {
-    let keeps_reach = [false, true].into_iter().all(|labels_are_marked| {
-        let [before, after] = [old, new].map(|route| Reach::of(route, labels_are_marked));
-        after == before || after == Reach::All
-    });
+    let [before, after] = [old, new].map(Reach::of);
+    let keeps_reach = after == before || after == Reach::All;
     keeps_reach && (old.source == new.source || old.source.as_deref() != Some(TRAEFIK_FILE))
 }
 

@@ -51,9 +51,8 @@ impl HostRules<'_> {
 
         let inherits_all = new.route.forwards()
             && !has_opt_out(&new.route)
-            && Reach::of(&new.route, true) != Reach::OwnHostWithoutTraefik
-            && (Reach::of(&new.route, true) == Reach::All
-                || self.before.keys().all(|it| it.origin.host == key.origin.host))
+            && Reach::of(&new.route) != Reach::OwnHostWithoutTraefik
+            && (Reach::of(&new.route) == Reach::All || self.before.keys().all(|it| it.origin.host == key.origin.host))
             && new.route.settings().weight.is_none();
         let has_exceptions = new.exceptions().next().is_some();
         !has_exceptions

@@ -170,11 +170,10 @@ pub(crate) enum Reach {
 }
 
 impl Reach {
-    /// See [`RouteTable::set_labels_are_marked`](super::RouteTable::set_labels_are_marked).
-    pub(super) fn of(route: &Route, labels_are_marked: bool) -> Reach {
+    pub(super) fn of(route: &Route) -> Reach {
         let source = route.source.as_deref().unwrap_or_default();
         let is_import = UNMARKED_IMPORTS.contains(&source) || *route.translated && source.starts_with("apply:");
-        if is_import || !labels_are_marked && roo_route::is_from_labels(source) && !*route.translated {
+        if is_import {
             Reach::OwnHost
         } else if *route.translated {
             Reach::OwnHostWithoutTraefik

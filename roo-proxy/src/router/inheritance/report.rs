@@ -1,7 +1,6 @@
 //! Says what a rule inherits, and from which rules. No request depends on this.
 
 use std::fmt;
-use std::sync::Arc;
 
 use roo_route::{HostPattern, Restrictions, RuleKey, Scheme};
 
@@ -162,26 +161,6 @@ impl RouteTable {
     /// Whether a rule of the host restricts access or asks for client certificates, or may inherit from a wildcard.
     pub fn is_protected(&self, host: &HostPattern) -> bool {
         self.protected_hosts.contains_key(host)
-    }
-
-    /// See [`RouteTable::set_labels_are_marked`].
-    pub fn labels_are_marked(&self) -> bool {
-        self.policies.labels_are_marked
-    }
-
-    /// Whether the routes from the labels of other proxies have the field `translated`, as they do by default.
-    ///
-    /// Below feature level 10 they cannot be stored with it, so all routes from labels inherit only as much as those do.
-    pub fn set_labels_are_marked(&mut self, are_marked: bool) {
-        if std::mem::replace(&mut self.policies.labels_are_marked, are_marked) == are_marked {
-            return;
-        }
-
-        let may_inherit =
-            |rule: &Rule| rule.heir().is_some() || rule.key().transport.is_none() && rule.written().source.is_some();
-        let inheriting = self.all_rules().filter(|rules| rules.iter().any(may_inherit));
-        let origins: Vec<Arc<Rules>> = inheriting.cloned().collect();
-        origins.iter().for_each(|rules| self.rebuild(rules));
     }
 }
 

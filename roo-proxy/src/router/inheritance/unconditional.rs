@@ -99,7 +99,7 @@ impl Own {
 
         let is_opted_out = has_opt_out(&merged);
         let heir = (merged.forwards() && !is_opted_out).then(|| Heir {
-            reach: Reach::of(route, policies.labels_are_marked),
+            reach: Reach::of(route),
             has: merged.restrictions(),
             not_from_wildcard: not_from_wildcard(key, &merged, surroundings),
             is_private_by_host: policies.refuse_strangers_on(key),

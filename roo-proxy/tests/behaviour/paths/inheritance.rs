@@ -267,7 +267,7 @@ fn the_routes_of_other_proxies_inherit_only_on_their_own_host() {
     let from = |source: &str, is_translated: bool| route(json!({"source": source, "translated": is_translated}));
     let mut of_file = password(BOB);
     of_file["source"] = "apply:traefik".into();
-    let mut rules = table(
+    let rules = table(
         &[],
         &[
             ("*.test:https", password(ANN)),
@@ -294,9 +294,6 @@ fn the_routes_of_other_proxies_inherit_only_on_their_own_host() {
             ("manual.test:https/api", "of manual.test:https"),
         ],
     );
-
-    rules.set_labels_are_marked(false);
-    assert_inherited(&rules, &[("own.test:https", ""), ("file.test:https/own", "of file.test:https")]);
 }
 
 #[test]

@@ -241,7 +241,7 @@ fn nodes(store: &Store, answers: &NodeResponses<Vec<Finding>>, has_quorum: bool)
         let finding = if let Some(reason) = error.stopped_store() {
             stopped_store(node, reason)
         } else if *error == roo_kv::CallError::Unsupported {
-            let message = format!("{node} runs a release before 0.12.0, so this node refuses it");
+            let message = format!("{node} runs a release before 0.13.0, so this node refuses it");
             Finding::new(Check::Node, Error, message, roo_kv::OLD_RELEASE_FIX)
         } else if calls::is_unsupported(error) {
             let message = format!("{node} is starting or runs an older release, so its figures are missing");

@@ -15,7 +15,6 @@ mod findings;
 pub(crate) mod history;
 mod host_policies;
 pub(crate) mod kept;
-pub(crate) mod level;
 pub(crate) mod literals;
 mod logins;
 mod match_text;
@@ -247,15 +246,12 @@ async fn follow(
 ) -> Result<(), WatchError> {
     let batches = watches.next_all().await?;
     builder.set_settings(&*settings.next().await);
-    builder.state.table.set_labels_are_marked(store.feature_level() >= level::LABELS_MARKED);
     builder.apply_all(batches);
     send(&builder, !builder.names.is_empty());
 
     let (pending, pending_changes) = watch::channel(builder.kept.pending().clone());
     let (removed_sender, mut removed) = mpsc::channel(1);
-    tokio::spawn(kept::write_pending(store.clone(), vault, pending_changes, removed_sender));
-
-    let mut labels_marked = std::pin::pin!(level::labels_marked(store.clone()));
+    tokio::spawn(kept::write_pending(store, vault, pending_changes, removed_sender));
 
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -290,16 +286,8 @@ async fn follow(
                 }
                 names_changed = true;
             }
-            () = &mut labels_marked, if !builder.state.table.labels_are_marked() => {
-                builder.state.table.set_labels_are_marked(true);
-                names_changed = false;
-            }
             batches = watches.next_all() => {
-                let batches = batches?;
-                if store.feature_level() >= level::LABELS_MARKED {
-                    builder.state.table.set_labels_are_marked(true);
-                }
-                names_changed = builder.apply_all(batches);
+                names_changed = builder.apply_all(batches?);
             }
         }
         send(&builder, names_changed);

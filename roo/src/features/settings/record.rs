@@ -36,7 +36,7 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) async fn load(store: &Store, vault: &Vault, level: ReadLevel) -> Result<Self, ReadError> {
-        // Below feature level 10, this key has the settings about labels. It may lose them to the record, so it is read first.
+        // In data of format 9, this key has the settings about labels. It may lose them to the record, so it is read first.
         let label_settings = store.get(&keys::label_settings(), ReadLevel::Stale).await?;
 
         let key = keys::settings();

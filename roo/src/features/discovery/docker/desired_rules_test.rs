@@ -137,7 +137,7 @@ fn a_share_is_never_more_open_than_another() {
 
 #[test]
 fn below_the_feature_level_rules_are_refused_and_nothing_is_opened() {
-    let new = "roo.certificate-key=rsa3072";
+    let new = "roo.sticky.same-site=strict";
     for (services, expected) in
         [(&[("web", &[new][..])][..], &["web open"][..]), (&[("web", &[new, ALICE])], &["web closed"])]
     {

@@ -27,10 +27,11 @@ use crate::store::{as_seen, keys, scan_all};
 const RETRY: Backoff = Backoff { first: Duration::from_millis(5), factor: 2, longest: Duration::from_secs(1) };
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The value of [`keys::LABEL_SETTINGS`]. From feature level 10 on, its settings are in the cluster's [`Record`] instead.
+/// The value of [`keys::LABEL_SETTINGS`].
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
+    /// Written to the cluster's [`Record`]. Only data of format 9 has them under this key.
     #[serde(flatten)]
     settings: LabelSettings,
     /// The proxies whose sites are published without a setting, since an earlier release had published them.
@@ -229,13 +230,8 @@ impl SourceSettings {
 
     /// Writes `wanted`, if the key still has the revision `seen` and the record is unchanged. Returns whether it has.
     async fn write(&self, mut wanted: Stored, seen: Option<Revision>, mut record: Record) -> bool {
-        let mut txn = if self.store.feature_level() >= keys::level::SETTINGS {
-            std::mem::take(&mut wanted.settings).write_to(&mut record.values);
-            let Ok(txn) = record.to_txn(&self.vault) else { return false };
-            txn
-        } else {
-            Txn { compare: vec![as_seen(&keys::settings(), None)], ..Txn::default() }
-        };
+        std::mem::take(&mut wanted.settings).write_to(&mut record.values);
+        let Ok(mut txn) = record.to_txn(&self.vault) else { return false };
 
         let key = keys::label_settings();
         txn.compare.push(as_seen(&key, seen));

@@ -4,10 +4,9 @@
 //! The service keeps its earlier routes, except that a protected rule is closed.
 
 use roo_kv::Store;
-use roo_route::{Defaulted, Route, Switch};
+use roo_route::{Route, Switch};
 
 use super::desired_rules::{DesiredRule, DesiredRules};
-use crate::features::routes::level;
 use crate::store::keys;
 
 /// A cluster whose feature level is below this release's.
@@ -36,11 +35,6 @@ pub(super) fn withhold_unsupported(desired_rules: &mut DesiredRules<'_>, lag: &L
         }
     }
 
-    // Below that level, all routes from labels count as translated.
-    if lag.level < level::LABELS_MARKED {
-        desired_rules.granted.values_mut().for_each(|desired| desired.route.translated = Defaulted::default());
-    }
-
     let is_new = |desired: &DesiredRule<'_>| desired.route.feature_level() > lag.level;
     let refused: Vec<DesiredRule<'_>> =
         desired_rules.granted.extract_if(.., |_, desired| is_new(desired)).map(|(_, desired)| desired).collect();
@@ -50,12 +44,8 @@ pub(super) fn withhold_unsupported(desired_rules: &mut DesiredRules<'_>, lag: &L
         desired_rules.unclear.insert(desired.service);
 
         if desired.route.is_protected() {
-            let mut route =
+            let route =
                 desired.route.to_closed(format!("the labels of {} need a higher feature level", desired.service));
-            // A closed route keeps the settings of its origin, and the key type may be what needs the level.
-            if route.feature_level() > lag.level {
-                route.certificate_key = None;
-            }
             desired_rules.granted.insert(keys::rule(&desired.rule), DesiredRule { route, ..desired });
         }
     }
