@@ -8,15 +8,16 @@ use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::{Result, ensure};
 
-/// Each change as `BY ACTION SUBJECT`, oldest first.
-async fn history(node: &Node, args: &[&str]) -> Result<Vec<String>> {
-    let changes: Vec<Value> =
-        serde_json::from_str(&ok(node, &[&["route", "history", "--json"], args].concat()).await?)?;
-    let line = |it: &Value| {
-        let subject = it.get("subject").unwrap_or(&it["rule"]);
-        format!("{} {} {subject}", it["by"], it["action"]).replace('"', "")
-    };
-    Ok(changes.iter().rev().map(line).collect())
+/// Checks that the newest rows of the table have the words of `expected`, which is oldest first. Returns the number of rows.
+async fn check_table(node: &Node, args: &[&str], expected: &[&str]) -> Result<usize> {
+    let table = ok(node, &[&["route", "history"], args].concat()).await?;
+    let rows: Vec<&str> = table.lines().skip(1).collect();
+    ensure!(rows.len() >= expected.len(), "{table}");
+    for (row, words) in rows.iter().zip(expected.iter().rev()) {
+        let has_words = words.split(' ').all(|word| row.split_whitespace().any(|cell| cell == word));
+        ensure!(has_words, "{words}: {table}");
+    }
+    Ok(rows.len())
 }
 
 #[tokio::test]
@@ -43,18 +44,24 @@ async fn the_history_says_who_has_changed_pauses_policies_and_bans() -> Result<(
     ok(&node, &["ban", "rm", "192.0.2.7"]).await?;
     assert_eq!(node.api.call(Method::DELETE, "/roo/v1/bans/192.0.2.8", "").await?.status, 404);
 
-    let of_shop = ["root added shop.test:http", "ann paused shop.test", "root resumed shop.test"];
-    let of_policy = ["root added staff", "root changed staff"];
-    assert_eq!(history(&node, &["http://shop.test"]).await?, [&of_shop[..], &of_policy].concat());
-    assert_eq!(history(&node, &["--token", token]).await?, of_shop);
+    let of_shop = ["root added", "ann paused shop.test", "root resumed shop.test"];
+    let of_policy = ["root added policy staff", "root changed policy staff `hosts`"];
+    assert_eq!(check_table(&node, &["http://shop.test"], &[&of_shop[..], &of_policy].concat()).await?, 5);
+    assert_eq!(check_table(&node, &["--token", token], &of_shop).await?, 3);
 
-    let all = history(&node, &[]).await?;
-    let last = ["root removed staff", "root added applied", "root added 192.0.2.7", "root removed 192.0.2.7"];
-    ensure!(all.len() == 11 && all[7..] == last, "{all:?}");
+    let last = [
+        "root removed policy staff",
+        "root added policy applied",
+        "root added ban of 192.0.2.7",
+        "root removed ban of 192.0.2.7",
+    ];
+    assert_eq!(check_table(&node, &[], &last).await?, 11);
 
-    let table = ok(&node, &["route", "history"]).await?;
-    for text in ["paused", "changed policy staff `hosts`", "added ban of 192.0.2.7"] {
-        ensure!(table.contains(text), "{text}: {table}");
+    // A script picks a version from the JSON, so each item has one.
+    for (args, count) in [(&["http://shop.test"][..], 1), (&[], 2), (&["--limit", "1"], 1)] {
+        let output = ok(&node, &[&["route", "history", "--json"], args].concat()).await?;
+        let versions: Vec<Value> = serde_json::from_str(&output)?;
+        ensure!(versions.len() == count && versions.iter().all(|it| it["version"].is_u64()), "{output}");
     }
     Ok(())
 }

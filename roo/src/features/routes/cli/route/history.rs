@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use roo_route::RuleKey;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Change, Document, RULE_HELP, parse_rule, print_warnings};
 use crate::cli::client::{self, ClientArgs, escape};
@@ -38,24 +38,30 @@ pub(crate) struct RollbackArgs {
     consent: Consent,
 }
 
-/// A line of the history, with its JSON.
+/// A line of the table.
 struct Line {
     /// Of the change, for sorting. A route that is older than its history has no time.
     order: (Option<String>, u64),
     cells: Vec<String>,
-    json: Value,
 }
 
 pub(super) async fn list(client: &ClientArgs, args: &Args) -> Result<(), Failure> {
     let rule = args.rule.as_deref().map(parse_rule).transpose()?;
-    let versions: Response<Vec<Version>> = match &rule {
+    let mut versions: Response<Vec<Version>> = match &rule {
         Some(rule) => client.get(&format!("/roo/v1/history/{}", escape(&rule.to_string()))).await?,
         None => client.get(&format!("/roo/v1/history?limit={}", args.limit)).await?,
     };
-    let json = versions.json.as_array().into_iter().flatten();
-    let mut lines: Vec<Line> =
-        versions.iter().zip(json).map(|(version, json)| Line::of_version(version, json)).collect();
 
+    // Scripts take a version for a rollback from this list, so it has no pauses, policies or bans.
+    if client.json {
+        if let Some(versions) = versions.json.as_array_mut() {
+            versions.truncate(args.limit);
+        }
+        output::json(&versions.json);
+        return Ok(());
+    }
+
+    let mut lines: Vec<Line> = versions.iter().map(Line::of_version).collect();
     // The versions keep their order, because they need not have a time.
     for change in other_changes(client, rule.as_ref(), args.limit).await?.iter().rev() {
         let line = Line::of_change(change, rule.is_some());
@@ -64,13 +70,9 @@ pub(super) async fn list(client: &ClientArgs, args: &Args) -> Result<(), Failure
     }
     lines.truncate(args.limit);
 
-    if client.json {
-        output::json(&lines.into_iter().map(|line| line.json).collect());
-    } else {
-        let first = usize::from(rule.is_some());
-        let header = ["ROUTE", "VERSION", "TIME", "BY", "FROM", "VIA", "CHANGE"];
-        output::table(&header[first..], &Vec::from_iter(lines.into_iter().map(|mut line| line.cells.split_off(first))));
-    }
+    let first = usize::from(rule.is_some());
+    let header = ["ROUTE", "VERSION", "TIME", "BY", "FROM", "VIA", "CHANGE"];
+    output::table(&header[first..], &Vec::from_iter(lines.into_iter().map(|mut line| line.cells.split_off(first))));
     Ok(())
 }
 
@@ -92,9 +94,9 @@ async fn other_changes(
 }
 
 impl Line {
-    fn of_version(it: &Version, json: &Value) -> Self {
+    fn of_version(it: &Version) -> Self {
         let cells = cells![it.rule, it.version, it.time, it.by, it.address, it.via, summary(it)];
-        Self { order: (it.time.clone().map(|time| time.0), it.revision), cells, json: json.clone() }
+        Self { order: (it.time.clone().map(|time| time.0), it.revision), cells }
     }
 
     fn of_change(it: &RecordedChange, is_of_one_route: bool) -> Self {
@@ -107,7 +109,7 @@ impl Line {
         };
 
         let cells = cells![route.to_owned(), String::new(), it.time, it.by, it.address, it.via, summary];
-        Self { order: (Some(it.time.0.clone()), it.revision), cells, json: json!(it) }
+        Self { order: (Some(it.time.0.clone()), it.revision), cells }
     }
 }
 
