@@ -324,9 +324,13 @@ async fn a_program_that_does_not_start_changes_nothing() -> Result<()> {
     let (mut running, mut load) = under_load(&context, &upstream, port).await?;
     let missing = running.program.with_extension("gone");
     std::fs::rename(&running.program, &missing)?;
-    for script in
-        [None, Some("exit 1"), Some("echo nonsense >&0; exec sleep 1000"), Some("exec \"$ROO\" run --workers none")]
-    {
+    for script in [
+        None,
+        Some("exit 1"),
+        Some("echo nonsense >&0; exec sleep 1000"),
+        Some("exec \"$ROO\" run --workers none"),
+        Some("\"$ROO\" \"$@\"; exit $?"),
+    ] {
         if let Some(script) = script {
             running.replace(&script.replace("$ROO", &roo_bin().display().to_string()))?;
         }
@@ -374,7 +378,7 @@ async fn a_node_that_nobody_can_take_over_from_ends_without_waiting_for_what_is_
     // It keeps to the steps until it is given the store, which it puts away: the program that runs can't go on either.
     let data = context.path("node");
     running.replace(&format!(
-        "echo hello next >&0\n\
+        "echo join $$ next >&0\n\
          while read -r line; do case $line in\n\
          sockets*) echo next >&0;;\n\
          all) echo bound >&0;;\n\

@@ -68,9 +68,9 @@ reload_twice() {
 # rolls_back_and_forth: in place, which needs the feature level of the old release.
 rolls_back_and_forth() {
   local process
+  process=$(main_process)
   install_package old
   eventually runs_the_installed_binary
-  process=$(serving_process)
   [ "$(main_process)" = "$process" ]
   systemctl reload roo
   restarts_at_a_crash_after with_a_stream install_package new

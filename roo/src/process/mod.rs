@@ -28,7 +28,7 @@ use crate::error::Failure;
 /// Does the work of this process if a handover has started it in another role than a node's. Such a process has the node's
 /// arguments, and a variable names its role.
 pub(crate) fn run_role() -> Option<Result<(), Failure>> {
-    supervisor::resume().or_else(upgrade::run_intermediate).or_else(upgrade::run_watcher)
+    supervisor::resume().or_else(upgrade::run_intermediate)
 }
 
 /// The kernel names a process that was started by the link in `/proc` after that link, so `ps` would show `exe`.

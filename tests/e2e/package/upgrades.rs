@@ -42,7 +42,7 @@ async fn an_upgrade_reloads_the_node_or_says_what_it_has_not_applied() -> Result
         ("no", "false", "kill -USR2\nThe unit has no ExecReload"),
     ] {
         let unit = format!("case $1 in show) echo {can_reload};; reload) {reload};; esac");
-        let printed = postinst(&context.path("root"), "0.12.0", Some(&unit)).await?;
+        let printed = postinst(&context.path("root"), "0.13.0", Some(&unit)).await?;
         ensure!(printed.starts_with(expected), "{printed}");
     }
     Ok(())
@@ -53,7 +53,7 @@ async fn an_upgrade_reloads_the_node_or_says_what_it_has_not_applied() -> Result
 async fn the_fix_for_a_failed_upgrade_keeps_the_earlier_version_running() -> Result<()> {
     let context = Context::new();
     let unit = "case $1 in show) echo yes;; reload) false;; esac";
-    let printed = postinst(&context.path("root"), "0.12.0", Some(unit)).await?;
+    let printed = postinst(&context.path("root"), "0.13.0", Some(unit)).await?;
     ensure!(printed.contains("systemctl reload roo") && !printed.contains("systemctl restart"), "{printed}");
     Ok(())
 }

@@ -269,11 +269,6 @@ async fn fall_back(reason: &str, sockets: io::Result<Vec<Named>>) -> Result<Succ
 
 /// Tells the supervisor that `successor` serves, and systemd which process to watch. Returns the supervisor if it is this process.
 fn announce(successor: &Successor, reports: Reports, drain_timeout: Duration) -> Result<Option<Supervisor>, String> {
-    if !successor.is_supervised {
-        sd_notify::tell(NotifyState::MainPid(successor.process));
-        return Ok(None);
-    }
-
     sd_notify::tell(NotifyState::MainPid(supervisor::first_process()));
     reports
         .report(successor.process, drain_timeout)

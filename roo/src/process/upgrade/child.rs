@@ -6,9 +6,9 @@ use std::os::unix::net::UnixStream;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::wire::{self, unexpected};
-use super::{Handed, STEP_TIMEOUT, SUPERVISED, VARIABLE, sockets, unsupervised};
+use super::{Handed, STEP_TIMEOUT, SUPERVISED, VARIABLE, sockets};
 use crate::error::Failure;
-use crate::process::{restore_name, supervisor};
+use crate::process::restore_name;
 
 /// A process that takes over, with its line to the one before it.
 pub(crate) struct Taker {
@@ -29,14 +29,16 @@ impl Taker {
         let Some(kind) = std::env::var_os(VARIABLE) else { return Ok(None) };
         restore_name();
 
-        let greeting = if kind == SUPERVISED { format!("join {}", std::process::id()) } else { "hello".to_owned() };
-        Self::take(&greeting).map(Some).map_err(fault)
+        if kind != SUPERVISED {
+            return Err(fault(io::Error::other("it runs a release before 0.13.0; restart the node instead")));
+        }
+        Self::take().map(Some).map_err(fault)
     }
 
-    fn take(greeting: &str) -> io::Result<(Self, Handed)> {
+    fn take() -> io::Result<(Self, Handed)> {
         let stream = wire::standard_input()?;
         stream.set_read_timeout(Some(STEP_TIMEOUT))?;
-        wire::send(&stream, &format!("{greeting} {}", env!("CARGO_PKG_VERSION")), &[])?;
+        wire::send(&stream, &format!("join {} {}", std::process::id(), env!("CARGO_PKG_VERSION")), &[])?;
         let handed = sockets::take(&stream, || wire::send(&stream, "next", &[]))?;
         Ok((Self { stream }, handed))
     }
@@ -72,9 +74,6 @@ impl Waiting {
     /// # Errors
     /// If nobody hears it.
     pub(crate) async fn ready(mut self) -> Result<(), Failure> {
-        if !supervisor::is_supervised() {
-            unsupervised::start_watcher();
-        }
         self.say("ready").await.map_err(fault)
     }
 

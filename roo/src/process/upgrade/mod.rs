@@ -2,8 +2,7 @@
 //!
 //! The running process starts the new one with a socket as its standard input. Each step is a line over it:
 //!
-//! 1. new: `join <process ID> <version>`, which means that it will run under the [supervisor](super::supervisor). To and from
-//!    0.12.0, which has none, the line is `hello <version>`.
+//! 1. new: `join <process ID> <version>`, which means that it will run under the [supervisor](super::supervisor).
 //! 2. old: `sockets <names>`, with the listening sockets (unix(7), `SCM_RIGHTS`), a few at a time; new: `next` after each;
 //!    old: `all`.
 //! 3. new: `bound`. It has all it needs but the store, also its threads.
@@ -22,7 +21,6 @@ mod parent;
 pub(crate) mod reexec;
 mod sockets;
 mod spawn;
-mod unsupervised;
 mod wire;
 
 use std::fs::File;
@@ -38,14 +36,13 @@ use rustix::fs::{MemfdFlags, memfd_create};
 pub(crate) use child::{Taker, Waiting};
 pub(crate) use parent::{Giver, Successor, running_program};
 pub(super) use spawn::run_intermediate;
-pub(super) use unsupervised::run_watcher;
 
 /// Somebody who wants this process replaced, and waits for the one that will, or for what is in the way.
 pub(crate) type Request = tokio::sync::oneshot::Sender<Result<Successor, String>>;
 
 /// Set for a process that is to take over from another.
 const VARIABLE: &str = "ROO_HANDOVER";
-/// The value of [`VARIABLE`] if a supervisor adopts the process. 0.12.0 sets `1`.
+/// The value of [`VARIABLE`]. Releases before 0.13.0 have no supervisor, and set another value.
 const SUPERVISED: &str = "supervised";
 /// Set for a process that has started itself anew and kept its sockets. Not `ROO_…`: those are settings, and programs
 /// warn of one that they do not know.
@@ -117,11 +114,6 @@ impl Name {
 
     fn text(self) -> &'static str {
         Self::ALL.iter().find(|(_, own)| *own == self).map_or("", |(name, _)| name)
-    }
-
-    /// Whether a process that greets with `hello` does not know this name.
-    fn needs_join(self) -> bool {
-        matches!(self, Self::Cli | Self::Reload | Self::Supervisor | Self::Settings | Self::StoredSettings)
     }
 }
 

@@ -17,8 +17,6 @@ pub(crate) struct Successor {
     pub(crate) process: u32,
     /// The version that it says it is.
     pub(crate) version: String,
-    /// False after a rollback to 0.12.0. The service manager must then watch that process itself.
-    pub(crate) is_supervised: bool,
     /// The connections of older processes that were cut to make room for it.
     pub(crate) cut_connections: usize,
 }
@@ -56,17 +54,17 @@ impl Giver {
     fn give(&self, process: u32, sockets: &[Named]) -> io::Result<Successor> {
         self.stream.set_read_timeout(Some(STEP_TIMEOUT))?;
         let greeting = self.hear()?;
-        let (version, is_supervised) = match greeting.split(' ').collect::<Vec<_>>()[..] {
-            // The IDs differ if the program is a script that has started Roo without `exec`.
-            ["join", id, version] => (version.to_owned(), id.parse() == Ok(process)),
-            ["hello", version] => (version.to_owned(), false),
-            _ => return Err(unexpected(&greeting)),
+        let ["join", id, version] = greeting.split(' ').collect::<Vec<_>>()[..] else {
+            return Err(unexpected(&greeting));
         };
+        // The supervisor watches and signals only the process that it has adopted.
+        if id.parse() != Ok(process) {
+            return Err(io::Error::other("the program is a script that starts Roo without `exec`"));
+        }
 
-        let known: Vec<_> = sockets.iter().filter(|socket| is_supervised || !socket.name.needs_join()).collect();
-        sockets::give(&self.stream, &known, || self.expect("next"))?;
+        sockets::give(&self.stream, sockets, || self.expect("next"))?;
         self.expect("bound")?;
-        Ok(Successor { process, version, is_supervised, cut_connections: 0 })
+        Ok(Successor { process, version: version.to_owned(), cut_connections: 0 })
     }
 
     fn hear(&self) -> io::Result<String> {

@@ -26,7 +26,7 @@ fn put_away(sockets: &[Named]) -> io::Result<UnixStream> {
     let (stream, kept) = UnixStream::pair()?;
     // Nobody reads yet: waiting for room would never end.
     stream.set_nonblocking(true)?;
-    sockets::give(&stream, &Vec::from_iter(sockets), || Ok(()))?;
+    sockets::give(&stream, sockets, || Ok(()))?;
     Ok(kept)
 }
 

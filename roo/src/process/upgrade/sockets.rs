@@ -9,7 +9,7 @@ use super::{Handed, Name, Named};
 use crate::process::supervisor;
 
 /// Gives all of them. `taken` is called after each few, to wait until they were taken where somebody reads already.
-pub(super) fn give(stream: &UnixStream, sockets: &[&Named], taken: impl Fn() -> io::Result<()>) -> io::Result<()> {
+pub(super) fn give(stream: &UnixStream, sockets: &[Named], taken: impl Fn() -> io::Result<()>) -> io::Result<()> {
     for some in sockets.chunks(wire::DESCRIPTORS_MAX) {
         let names: Vec<_> = some.iter().map(|socket| socket.name.text()).collect();
         let descriptors: Vec<_> = some.iter().map(|socket| socket.listener.as_fd()).collect();

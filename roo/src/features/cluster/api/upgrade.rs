@@ -16,13 +16,9 @@ pub(crate) async fn upgrade(State(api): Shared) -> Result<Json<Upgraded>, ApiErr
     let (request, answer) = oneshot::channel();
     api.upgrades.send(request).await.map_err(|_| stopping())?;
     match answer.await.map_err(|_| stopping())? {
-        Ok(Successor { process, version, cut_connections, .. }) => Ok(Json(Upgraded {
-            ok: OK,
-            process: std::process::id(),
-            successor: Some(process),
-            version,
-            cut_connections,
-        })),
+        Ok(Successor { process, version, cut_connections }) => {
+            Ok(Json(Upgraded { ok: OK, process: std::process::id(), successor: process, version, cut_connections }))
+        }
         Err(reason) => Err(ApiError::new(StatusCode::CONFLICT, "no-upgrade", reason)),
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     let status = replaced(client, begun.process).await?;
 
     let Status { process, version, .. } = &status.body;
-    if *version != begun.version || begun.successor.is_some_and(|successor| successor != *process) {
+    if *version != begun.version || *process != begun.successor {
         return Err(Failure::Failed(format!(
             "the new process of version {} did not become ready, so version {version} serves with the former settings; check \
              the node's log",

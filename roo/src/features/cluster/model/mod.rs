@@ -63,9 +63,8 @@ pub(crate) struct Upgraded {
     pub(crate) ok: Success,
     /// The old process's ID.
     pub(crate) process: u32,
-    /// The new process's ID. 0.12.0 does not send it.
-    #[serde(default)]
-    pub(crate) successor: Option<u32>,
+    /// The new process's ID.
+    pub(crate) successor: u32,
     pub(crate) version: String,
     /// The connections of older draining processes that were cut, because the new process needed their memory or threads.
     #[serde(default)]
