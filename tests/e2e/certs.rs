@@ -137,22 +137,17 @@ async fn signature(node: &Node, name: &str, kind: &str) -> Result<String> {
 }
 
 #[tokio::test]
-async fn rsa3072_is_issued_but_a_route_may_ask_for_it_only_at_level_10() -> Result<()> {
+async fn rsa3072_is_issued() -> Result<()> {
     let context = Context::new();
     let start = crate::support::cluster::Start::new(&context, "node");
-    let node = start.args(["--acme-key", "rsa3072", "--feature-level", "9"]).spawn().await?;
+    let node = start.args(["--acme-key", "rsa3072"]).spawn().await?;
     node.ready().await?;
     node.route("large.example:https", "http://127.0.0.1:9").await?;
     until("the certificate is here", async || {
         ensure!(shown(&node, "large.example").await?["key"] == "RSA-3072");
         Ok(())
     })
-    .await?;
-
-    let add = ["route", "add", "one.example", "http://127.0.0.1:9", "--certificate-key", "p256+rsa3072"];
-    let refusal = ok(&node, &add).await.err().context("a node of level 9 would not understand the route")?;
-    ensure!(refusal.to_string().contains("rsa3072") && refusal.to_string().contains("level 10"), "{refusal}");
-    Ok(())
+    .await
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ async fn protect(node: &Node, upstream: &str) -> Result<Answer> {
 
 /// Tries to write a route with a field that the previous release does not understand.
 async fn write_new_field(node: &Node) -> Result<Answer> {
-    let route = json!({ "to": "http://127.0.0.1:9", "certificate_key": "rsa3072" });
+    let route = json!({ "to": "http://127.0.0.1:9", "sticky": { "same_site": "strict" } });
     node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:new.test:https", route.to_string()).await
 }
 
@@ -109,16 +109,14 @@ async fn a_refusal_names_the_entry_and_the_field() -> Result<()> {
     node.ready().await?;
 
     let refusal = write_new_field(&node).await?.text();
-    ensure!(
-        refusal.contains("route new.test:https has `certificate_key: rsa3072`: this needs feature level"),
-        "{refusal}"
-    );
+    ensure!(refusal.contains("route new.test:https has `sticky.same_site`: this needs feature level"), "{refusal}");
 
     let to = "http://127.0.0.1:9";
-    let set = json!({ "routes": { "a.test:http": to, "b.test:https": { "to": to, "certificate_key": "rsa3072" } } });
+    let route = json!({ "to": to, "sticky": { "same_site": "strict" } });
+    let set = json!({ "routes": { "a.test:http": to, "b.test:https": route } });
     let file = context.path("set.json");
     std::fs::write(&file, set.to_string())?;
     let refusal = text(&roo(Some(&node), &["apply", &file.to_string_lossy()]).await?);
-    ensure!(refusal.contains("route b.test:https has `certificate_key: rsa3072`"), "{refusal}");
+    ensure!(refusal.contains("route b.test:https has `sticky.same_site`"), "{refusal}");
     Ok(())
 }

@@ -25,15 +25,15 @@ use crate::{
 
 const PEER: NodeId = NodeId(1);
 const DEAD_MEMBER: NodeId = NodeId(2);
-const OLD_STORED_LEVEL: u8 = 8;
+const OLD_STORED_LEVEL: u8 = 9;
 
 /// The header `roo-levels` of a release: marked, announced, supported.
-const RELEASE_0_11: Option<&str> = Some("8,8,8");
-const RELEASE_0_1: Option<&str> = None;
 const RELEASE_0_12: Option<&str> = Some("9,9,9");
-const RELEASE_0_12_PINNED: Option<&str> = Some("8,8,9");
+const RELEASE_0_1: Option<&str> = None;
+const RELEASE_0_13: Option<&str> = Some("10,10,10");
+const RELEASE_0_13_PINNED: Option<&str> = Some("9,9,10");
 
-/// A cluster of one voter that was started with `--feature-level 8`.
+/// A cluster of one voter that was started with `--feature-level 9`.
 struct Pinned {
     store: Store,
     /// Accepts no connection.
@@ -44,7 +44,7 @@ struct Pinned {
 impl Pinned {
     async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::start(Config { feature_level: 8, ..config(dir.path(), Peers::Alone) }).await.unwrap();
+        let store = Store::start(Config { feature_level: 9, ..config(dir.path(), Peers::Alone) }).await.unwrap();
         timeout(DEADLINE, store.status_changes().wait_for(Status::is_ready)).await.unwrap().unwrap();
 
         let pinned = Self { store, dead_port: TcpListener::bind("127.0.0.1:0").unwrap(), dir };
@@ -118,7 +118,7 @@ impl Pinned {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_release_before_the_previous_one_is_refused_with_the_fix() {
     let pinned = Pinned::with_old_data().await;
-    for release in [RELEASE_0_11, RELEASE_0_1] {
+    for release in [RELEASE_0_12, RELEASE_0_1] {
         let address = pinned.dead_port.local_addr().unwrap().to_string();
         let grant = Ask::Grant { cluster: ClusterId(1), attempt: 1, address: address.clone() };
         for ask in [Ask::Join { node: PEER, address }, grant, Ask::LastLog] {
@@ -136,7 +136,7 @@ async fn a_release_before_the_previous_one_is_refused_with_the_fix() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_previous_release_is_a_peer_whatever_it_announces_until_the_level_rises() {
     let pinned = Pinned::start().await;
-    for release in [RELEASE_0_12, RELEASE_0_12_PINNED] {
+    for release in [RELEASE_0_13, RELEASE_0_13_PINNED] {
         assert!(matches!(pinned.answer(release, Ask::LastLog).await, Answer::LastLog(_)), "{release:?}");
         assert_eq!(pinned.cluster_in_handshake(release).await, pinned.cluster());
     }
@@ -144,15 +144,15 @@ async fn the_previous_release_is_a_peer_whatever_it_announces_until_the_level_ri
 
     pinned.store.announce_feature_level();
     pinned.wait_for_stored_level(FEATURE_LEVEL).await;
-    assert!(matches!(pinned.answer(RELEASE_0_12, Ask::LastLog).await, Answer::Refused(_)));
-    assert_eq!(pinned.cluster_in_handshake(RELEASE_0_12).await, ClusterId::of_level(FEATURE_LEVEL));
+    assert!(matches!(pinned.answer(RELEASE_0_13, Ask::LastLog).await, Answer::Refused(_)));
+    assert_eq!(pinned.cluster_in_handshake(RELEASE_0_13).await, ClusterId::of_level(FEATURE_LEVEL));
     pinned.store.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_member_is_not_stopped_while_it_understands_the_stored_level() {
     let pinned = Pinned::with_old_data().await;
-    assert_eq!(pinned.cluster_in_handshake(RELEASE_0_11).await, pinned.cluster());
+    assert_eq!(pinned.cluster_in_handshake(RELEASE_0_12).await, pinned.cluster());
     assert_eq!(pinned.cluster_in_handshake(RELEASE_0_1).await, ClusterId::of_level(OLD_STORED_LEVEL));
     pinned.store.shutdown().await;
 }

@@ -164,7 +164,7 @@ impl RpcHandler {
 
         let levels = &self.node.levels;
         let is_refused = levels.require_and_log(peer, &address, levels.cluster()).is_err();
-        // Only the stored level proves that the cluster has gone on without the peer. If one node of a 0.11.0 cluster is
+        // Only the stored level proves that the cluster has gone on without the peer. If one node of a 0.12.0 cluster is
         // upgraded too far, the other nodes must keep serving.
         let stored = levels.stored();
         let hello = if is_refused && levels.lacks(peer, stored) {

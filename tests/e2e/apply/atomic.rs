@@ -25,7 +25,7 @@ fn request(upstream: &Upstream, from_policy: bool) -> String {
 async fn a_leader_that_is_killed_at_the_first_change_leaves_all_of_them() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     // The level of a cluster that is being upgraded.
-    let mut cluster = Cluster::start(&context, 3, &["--feature-level", "9"]).await?;
+    let mut cluster = Cluster::start(&context, 3, &["--feature-level", "10"]).await?;
     until("the first apply succeeds", async || {
         let answer = cluster.nodes[0].api.call(Method::POST, "/roo/v1/apply", request(&upstream, false)).await?;
         ensure!(answer.status == 200, "{}", answer.text());

@@ -24,7 +24,6 @@ def stored():
 
 
 def every_row_of_the_table_has_a_field(page):
-    until("settings can be stored", lambda: NODE.get("/roo/v1/status")["feature_level"] >= 10)
     page.goto(f"{NODE.url}#/settings")
     rows = [row for row in NODE.get("/roo/v1/settings")["settings"] if not row["providers"]]
     screenshot(page, "settings")

@@ -128,12 +128,12 @@ async fn a_cluster_that_already_serves_such_labels_counts_as_told() -> Result<()
 
         // Roo's own labels need no settings, so this leaves the store as 0.11.0 does with Traefik's.
         daemon.state().services[0] = service("shop", "shop.test", 1);
-        let mut node = start(&context, &daemon, "--feature-level 9").await?;
+        let mut node = start(&context, &daemon, "--feature-level 10").await?;
         served_by(&node, "shop.test", 1).await?;
         node.stop().await?;
         daemon.state().services[0]["Spec"]["Labels"] = traefik_labels("shop.test");
 
-        for (name, flags) in [("pinned", "--feature-level 9"), ("upgraded", "")] {
+        for (name, flags) in [("pinned", "--feature-level 10"), ("upgraded", "")] {
             let mut node = start(&context, &daemon, &format!("{flags} --labels-from traefik,nginx-proxy")).await?;
             has_applied_labels(&node, &daemon, name).await?;
             assert_eq!(ask(&node, "shop.test").await?, "1");
@@ -182,31 +182,25 @@ async fn a_restored_backup_without_settings_counts_as_told() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_level_9_has_stored_becomes_a_setting_of_the_cluster() -> Result<()> {
+async fn the_flags_for_labels_become_settings_of_the_cluster() -> Result<()> {
     isolated(async {
         let context = Context::new();
         let daemon = daemon(&context).await?;
 
-        let earlier = "--feature-level 9 --labels-from traefik --traefik-entrypoints none";
-        let mut node = start(&context, &daemon, earlier).await?;
+        let mut node = start(&context, &daemon, "--labels-from traefik --traefik-entrypoints none").await?;
         served_by(&node, "shop.test", 1).await?;
         has_stored_settings(&node).await?;
-        let refused = cli::text(&cli::roo(Some(&node), &["config", "set", "idle-timeout=2m"]).await?);
-        ensure!(refused.contains("needs feature level 10"), "{refused}");
         node.stop().await?;
 
         let node = start(&context, &daemon, "").await?;
-        has_applied_labels(&node, &daemon, "upgraded").await?;
+        has_applied_labels(&node, &daemon, "restarted").await?;
         assert_eq!(ask(&node, "shop.test").await?, "1");
         let listed = cli::ok(&node, &["config", "ls"]).await?;
         let words: Vec<&str> = listed.split_whitespace().collect();
         ensure!(words.windows(3).any(|row| row == ["labels-from", "traefik", "cluster"]), "{listed}");
 
         let process = node.api.status().await?["process"].take();
-        until("the cluster has level 10", async || {
-            cli::ok(&node, &["config", "set", "labels-from=traefik,nginx-proxy:public"]).await
-        })
-        .await?;
+        cli::ok(&node, &["config", "set", "labels-from=traefik,nginx-proxy:public"]).await?;
         served_by(&node, "wiki.test", 2).await?;
         assert_eq!(ask(&node, "shop.test").await?, "1");
 

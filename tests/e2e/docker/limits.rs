@@ -64,22 +64,22 @@ async fn the_worst_label_sets_are_refused_by_a_node_with_capped_memory() -> Resu
 }
 
 #[tokio::test]
-async fn at_feature_level_9_a_label_with_a_newer_value_is_refused() -> Result<()> {
+async fn at_feature_level_10_a_newer_label_is_refused() -> Result<()> {
     isolated(async {
         let context = Context::new();
         backends([1]).await?;
-        let labels = [("roo.origin.scheme", "https"), ("roo.certificate-key", "rsa3072")];
+        let labels = [("roo.sticky.same-site", "strict")];
         let state = State {
             services: vec![service("web", "shop.test", 1), labelled(service("admin", "admin.test", 1), &labels)],
             tasks: vec![task("web", 1), task("admin", 2)],
             ..State::default()
         };
         let daemon = Daemon::start(&context, "manager", state)?;
-        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "9"]).spawn().await?;
+        let node = Start::new(&context, "node").args(daemon.args()).args(["--feature-level", "10"]).spawn().await?;
         answers(&node, "shop.test", &[("/", false, "1")]).await?;
         until("the refusal is reported", async || {
             let conflicts = node.api.status().await?["swarm"]["conflicts"].to_string();
-            ensure!(conflicts.contains("needs feature level 10"), "{conflicts}");
+            ensure!(conflicts.contains("needs feature level 11"), "{conflicts}");
             Ok(())
         })
         .await

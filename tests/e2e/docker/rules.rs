@@ -161,19 +161,12 @@ async fn roos_labels_inherit_from_a_wildcard_from_level_10_on_and_traefiks_never
         ];
         let daemon = Daemon::start(&context, "manager", State { containers, ..State::default() })?;
 
-        for (level, below_wildcard) in [("9", "13"), ("10", "401")] {
-            let start = Start::new(&context, "node").args(daemon.args());
-            let mut node = start
-                .args(["--labels-from", "traefik", "--traefik-entrypoints", "web=http", "--feature-level", level])
-                .spawn()
-                .await?;
-            answers(&node, "shop.test", &[("/", false, "401"), ("/api", false, "401"), ("/api", true, "12")]).await?;
-            answers(&node, "other.test", &[("/", false, below_wildcard), ("/", true, "13")]).await?;
-            answers(&node, "blog.test", &[("/", false, "401"), ("/feed", false, "13")]).await?;
-            answers(&node, "news.test", &[("/daily", false, "13")]).await?;
-            node.stop().await?;
-        }
-        Ok(())
+        let start = Start::new(&context, "node").args(daemon.args());
+        let node = start.args(["--labels-from", "traefik", "--traefik-entrypoints", "web=http"]).spawn().await?;
+        answers(&node, "shop.test", &[("/", false, "401"), ("/api", false, "401"), ("/api", true, "12")]).await?;
+        answers(&node, "other.test", &[("/", false, "401"), ("/", true, "13")]).await?;
+        answers(&node, "blog.test", &[("/", false, "401"), ("/feed", false, "13")]).await?;
+        answers(&node, "news.test", &[("/daily", false, "13")]).await
     })
     .await
 }

@@ -12,7 +12,7 @@ use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of 0.11.0 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+#[ignore = "needs the binary of 0.12.0 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn one_upgraded_node_names_the_fix_and_all_nodes_can_be_upgraded_together() -> Result<()> {
     let old = std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?;
     let context = Context::new();

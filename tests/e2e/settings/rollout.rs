@@ -83,7 +83,7 @@ async fn changes_and_a_rollback_cost_no_request() -> Result<()> {
 async fn a_node_serves_only_with_the_stored_settings_after_an_absence_and_without_a_quorum() -> Result<()> {
     let context = Context::new();
     let mut cluster = Cluster::start(&context, 3, &[]).await?;
-    // A first change, so that the cluster has its feature level before a node leaves.
+    // The node that leaves has stored settings, which then become outdated.
     set(&cluster.nodes[0], &["labels-from=none"]).await?;
     cluster.nodes[2].stop().await?;
 

@@ -29,19 +29,8 @@ pub(super) async fn has_small_headers(node: &Node) -> Result<bool> {
     }
 }
 
-/// A new cluster reaches its feature level a moment after it is ready.
-async fn has_level(node: &Node) -> Result<()> {
-    until("the cluster can store settings", async || {
-        let response = node.api.call(Method::POST, "/roo/v1/settings", "{}").await?;
-        ensure!(response.status == 200, "{}", response.text());
-        Ok(())
-    })
-    .await
-}
-
 /// Returns the warnings and the progress.
 pub async fn set(node: &Node, settings: &[&str]) -> Result<String> {
-    has_level(node).await?;
     let output = roo(Some(node), &[&["config", "set"], settings].concat()).await?;
     ensure!(output.status.success(), "{}", text(&output));
     Ok(text(&output))
@@ -73,7 +62,6 @@ async fn set_from_stdin(node: &Node, settings: &[&str], input: &str) -> Result<(
 async fn start(start: &Start) -> Result<Node> {
     let node = start.spawn().await?;
     node.ready().await?;
-    has_level(&node).await?;
     Ok(node)
 }
 

@@ -15,7 +15,7 @@ use super::targets::Targets;
 use crate::cluster::attest::Orchestrator;
 use crate::cluster::diagnostics::Diagnostics;
 use crate::cluster::lone_leader;
-use crate::cluster::membership::{Absence, Belonging, Words, removals};
+use crate::cluster::membership::{Absence, Belonging, Words};
 use crate::node::foreign::Meeting;
 use crate::node::join_policy::Clearance;
 use crate::node::{Ending, Node};
@@ -119,7 +119,7 @@ impl Former {
         if standing.cluster().is_some() {
             if std::mem::take(&mut self.is_new) {
                 // Whoever took it in has said so by that.
-                self.words.hear_member(Instant::now());
+                self.words.hear_member();
             }
             self.keep_in_touch().await;
             return if self.node.raft.leader().is_some() { MEMBER_PAUSE } else { FORMING_PAUSE };
@@ -388,7 +388,7 @@ impl Former {
     async fn keep_membership(&mut self, targets: &[String]) {
         let node = Arc::clone(&self.node);
         if node.raft.has_recent_quorum() {
-            self.words.hear_member(Instant::now());
+            self.words.hear_member();
             // It may have been taken in again and come to lead since it last asked.
             node.member_state.excluded.store(false, Ordering::Relaxed);
             node.member_state.was_removed.store(false, Ordering::Relaxed);
@@ -405,11 +405,11 @@ impl Former {
             self.words = Words::default();
         }
         let belonging = if member {
-            self.words.hear_member(Instant::now());
+            self.words.hear_member();
             Belonging::Member
         } else {
             let Some(absence) = self.ask_absence(targets).await else { return };
-            self.words.hear_absent(absence, Instant::now())
+            self.words.hear_absent(absence)
         };
         node.member_state.excluded.store(belonging != Belonging::Member, Ordering::Relaxed);
         node.member_state.was_removed.store(belonging == Belonging::StayOut, Ordering::Relaxed);
@@ -434,9 +434,6 @@ impl Former {
 
     /// Asks why this node is no member. `None` if no member answers.
     async fn ask_absence(&self, targets: &[String]) -> Option<Absence> {
-        if self.node.levels.cluster() < removals::LEVEL {
-            return Some(Absence::Unknown { dead_after: self.node.member_state.dead_after });
-        }
         match self.ask_cluster(targets, || Ask::WasRemoved).await? {
             (_, Answer::WasRemoved(true)) => Some(Absence::Requested),
             (_, Answer::WasRemoved(false)) => Some(Absence::NotRequested),

@@ -19,7 +19,7 @@ mod manager;
 mod plan;
 mod policy;
 mod reconcile;
-pub(crate) mod removals;
+mod removals;
 mod request;
 pub(crate) mod rescue;
 mod self_check;

@@ -7,25 +7,20 @@ use std::sync::Arc;
 
 use crate::node::Node;
 use crate::node::propose::Proposer;
-use crate::peer::Levels;
 use crate::state;
 use crate::types::command::Command;
 use crate::types::error::Error;
 use crate::types::id::NodeId;
 use crate::view::View;
 
-/// The feature level from which removals are recorded.
-pub(crate) const LEVEL: u8 = 10;
-
 pub(crate) struct Removals {
-    levels: Arc<Levels>,
     view: Arc<View>,
     proposer: Arc<Proposer>,
 }
 
 impl Removals {
     pub(super) fn new(node: &Node) -> Self {
-        Self { levels: Arc::clone(&node.levels), view: Arc::clone(&node.view), proposer: Arc::clone(&node.proposer) }
+        Self { view: Arc::clone(&node.view), proposer: Arc::clone(&node.proposer) }
     }
 
     /// As applied on this node.
@@ -34,9 +29,6 @@ impl Removals {
     }
 
     pub(super) async fn record(&self, node: NodeId) -> Result<(), Error> {
-        if self.levels.cluster() < LEVEL {
-            return Ok(());
-        }
         self.proposer.write(Command::SetRemoved { node, is_removed: true }).await.map(drop)
     }
 

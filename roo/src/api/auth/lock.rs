@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::process::essential;
 use crate::store::keys;
 
-/// What 0.12.0 stores in [`keys::API_LOCK`] if the administrator has neither locked nor unlocked the API.
+/// What data of format 9 has in [`keys::API_LOCK`] if the administrator has neither locked nor unlocked the API.
 pub(crate) const BY_DEFAULT: &[u8] = b"default";
 /// How long after the start a request without a token may wait for rule 2 to end. Without a leader, that takes 3 s.
 const START_HOLD: Duration = Duration::from_secs(5);

@@ -200,7 +200,7 @@ impl ForgottenVolumes {
         let node = store.status().node_id;
         let key = keys::unused_volume(node);
         match (self.is_waiting(), has_key(store, node).await) {
-            (true, false) if has_level(store) => store.put(key, Bytes::new(), PutOptions::default()).await.is_ok(),
+            (true, false) => store.put(key, Bytes::new(), PutOptions::default()).await.is_ok(),
             (false, true) => store.delete(&key, None).await.is_ok(),
             _ => true,
         }
@@ -223,10 +223,6 @@ fn create_marker(directory: &Path, name: &str) {
     let _ = created.and_then(|()| File::create(directory.join(name)));
 }
 
-fn has_level(store: &Store) -> bool {
-    store.feature_level() >= keys::level::UNUSED_VOLUME_PREFIX
-}
-
 async fn has_key(store: &Store, node: NodeId) -> bool {
     store.get(&keys::unused_volume(node), ReadLevel::Stale).await.is_ok_and(|entry| entry.is_some())
 }
@@ -245,8 +241,7 @@ async fn does_wait(store: &Store, peer: NodeId) -> bool {
         if let Some(PeerState { is_waiting }) = response.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
             return is_waiting;
         }
-        // Below that level, the peer may run a release that lacks the topic.
-        if !has_level(store) || Instant::now() >= deadline {
+        if Instant::now() >= deadline {
             break;
         }
         sleep(RETRY_INTERVAL).await;

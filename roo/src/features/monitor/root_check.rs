@@ -103,10 +103,8 @@ impl Monitor {
 
     async fn store_root(&self, rule: &RuleKey) {
         let Ok(key) = keys::working_root(rule) else { return };
-        if self.store.feature_level() >= keys::level::WORKING_ROOT_PREFIX {
-            // The wait needs no quorum, and the next one tries again.
-            let _ = timeout(WRITE_TIMEOUT, self.store.put(key, Bytes::new(), PutOptions::default())).await;
-        }
+        // The wait needs no quorum, and the next one tries again.
+        let _ = timeout(WRITE_TIMEOUT, self.store.put(key, Bytes::new(), PutOptions::default())).await;
     }
 }
 

@@ -109,7 +109,7 @@ table! {
     SWARM_PREFIX = "com.roo.swarm.", Plain, Roo, Skipped, 10;
     /// The stored settings, the change that is being applied, and the latest changes.
     SETTINGS = "com.roo.settings", Sealed, Admin, Copied, 10;
-    /// The other proxies whose labels need no consent. Until there is `SETTINGS`, also `--labels-from` and the settings for Traefik.
+    /// The other proxies whose labels need no consent. In data of format 9, also `--labels-from` and the settings for Traefik.
     LABEL_SETTINGS = "com.roo.label-settings", Plain, Roo, Copied, 10;
     /// `swarm` or `<node>`: the routes of stopped services or containers, from the writer of these routes, bound to its lease.
     STOPPED_PREFIX = "com.roo.stopped:", Plain, Roo, Skipped, 10;
@@ -167,7 +167,7 @@ table! {
     STICKY = "com.roo.sticky", Sealed, Roo, Copied, 10;
     /// `<name>`: the rights of an API token.
     TOKEN_PREFIX = "com.roo.token:", Sealed, Admin, Copied, 10;
-    /// `true` after `roo api lock`. 0.12.0 also stores `default`, which counts as absent.
+    /// `true` after `roo api lock`. Data of format 9 may have `default`, which counts as absent.
     API_LOCK = "com.roo.api-lock", Plain, Admin, Checked, 10;
     /// Present after `roo api unlock`.
     API_UNLOCK = "com.roo.api-unlock", Plain, Admin, Skipped, 10;

@@ -186,14 +186,14 @@ async fn an_acceptance_is_audited_and_outlasts_a_restart_and_a_restore() -> Resu
 }
 
 #[tokio::test]
-async fn a_pin_at_level_7_counts_as_level_9_and_allows_an_acceptance() -> Result<()> {
+async fn a_pin_at_level_7_counts_as_the_oldest_level_and_allows_an_acceptance() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let node = start(Start::new(&context, "node").args(FEW_CONNECTIONS).args(["--feature-level", "7"])).await?;
     add_warned_routes(&node, &upstream).await?;
 
     crate::support::cli::ok(&node, &["doctor", "accept", HOOK]).await?;
     assert_eq!(accepted(&node.api).await?.as_array().map(Vec::len), Some(1));
-    assert_eq!(node.api.status().await?["feature_level"], 9);
+    assert_eq!(node.api.status().await?["feature_level"], roo_kv::OLDEST_LEVEL);
     Ok(())
 }
 

@@ -33,7 +33,6 @@ struct Recorder {
 
 /// Ends with the store or the watcher.
 pub(super) async fn follow_services(store: Store, mut snapshots: watch::Receiver<Arc<Snapshot>>) {
-    store.feature_level_reached(keys::level::DEPLOYMENT_PREFIX).await;
     let locks = Locks::new(store.clone());
     let mut lock_changes = store.watch(keys::lock(LOCK).as_str());
     let mut recorder = Recorder { store, source: LOCK.to_owned(), recorded: HashMap::new() };
@@ -56,7 +55,6 @@ pub(super) async fn follow_services(store: Store, mut snapshots: watch::Receiver
 
 /// Ends with the watcher.
 pub(super) async fn follow_containers(store: Store, mut snapshots: watch::Receiver<Arc<Snapshot>>) {
-    store.feature_level_reached(keys::level::DEPLOYMENT_PREFIX).await;
     let mut recorder = Recorder { source: store.status().node_id.to_string(), store, recorded: HashMap::new() };
     loop {
         if recorder.record_or_pause(&mut snapshots).await && snapshots.changed().await.is_err() {

@@ -26,7 +26,8 @@ pub(super) struct Exposure {
     swarm: Swarm,
     /// The ports behind a relay other than the routing mesh.
     proxied_ipv6_ports: Vec<u16>,
-    /// Whether no visitor has recently come through that relay. No node reads it, but 0.12.0 needs the field.
+    /// Whether no visitor has recently come through that relay. No node reads it, but 0.13.0 needs the field.
+    #[serde(default)]
     is_ipv6_unused: bool,
     /// Whether Docker has listed the container's ports. `None` outside a container.
     knows_ports: Option<bool>,

@@ -72,7 +72,6 @@ impl From<RequestSummary> for LiveRequest {
     }
 }
 
-// Nodes of 0.12.0 send this in postcard, so a new field belongs in `LiveRequest`.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct RequestSummary {
     /// When it ended, in RFC 3339.

@@ -4,7 +4,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_kv::{CallError, NodeId};
 use roo_proxy::RequestView;
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +16,6 @@ use crate::model::{Id, Time};
 
 /// The messages are a [`TailRequest`] and a [`TailResponse`].
 const TOPIC: &str = "tail/3";
-/// The topic of 0.12.0. The question is a [`PreviousRequest`] and its [`Filter::slower_than`].
-const PREVIOUS_TOPIC: &str = "tail/2";
 /// Leaves a node whose disk hangs the time to say so.
 const TIMEOUT: Duration = record::SEARCH_TIMEOUT.saturating_add(calls::TIMEOUT);
 
@@ -53,38 +50,18 @@ struct TailResponse {
     is_start: bool,
 }
 
-#[derive(Serialize, Deserialize)]
-struct PreviousRequest {
-    tail: Option<String>,
-    filter: Filter,
-    has_query: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-struct PreviousResponse {
-    requests: Vec<RequestSummary>,
-    dropped: u64,
-    is_start: bool,
-}
-
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve_json(monitor, TOPIC, |monitor, request: TailRequest| async move { monitor.own_tail(request).await });
-    calls::serve(monitor, PREVIOUS_TOPIC, |monitor, (request, slower_than): (PreviousRequest, Duration)| async move {
-        let PreviousRequest { tail, filter, has_query } = request;
-        let source = tail.map_or(Source::Recent, Source::Tail);
-        let TailResponse { found, dropped, is_start } =
-            monitor.own_tail(TailRequest { source, filter, slower_than, has_query }).await;
-        let requests = found.requests.into_iter().map(|request| request.summary).collect();
-        PreviousResponse { requests, dropped, is_start }
-    });
 }
 
 impl Monitor {
     /// The requests of all nodes.
     pub(crate) async fn tail(&self, source: Source, filter: Filter, has_query: bool) -> LiveRequests {
         let question = TailRequest { source, slower_than: filter.slower_than, filter, has_query };
-        let answers =
-            calls::ask_each(&self.store, TIMEOUT, |node, timeout| self.ask_tail(node, &question, timeout)).await;
+        let answers = calls::ask_each(&self.store, TIMEOUT, |node, timeout| {
+            calls::ask_json(&self.store, node, TOPIC, &question, timeout)
+        })
+        .await;
         let nodes = answers.coverage();
 
         let mut all = TailResponse::default();
@@ -109,31 +86,6 @@ impl Monitor {
         left_out.0.sort_by_key(|count| std::cmp::Reverse(count.count));
         let left_out = left_out.0.into_iter().map(left_out_row).collect();
         LiveRequests { requests, dropped: all.dropped, started: all.is_start, omitted, next, left_out, warnings, nodes }
-    }
-
-    async fn ask_tail(
-        &self,
-        node: NodeId,
-        question: &TailRequest,
-        timeout: Duration,
-    ) -> Result<TailResponse, CallError> {
-        let answer = calls::ask_json(&self.store, node, TOPIC, question, timeout).await;
-        if !matches!(answer, Err(CallError::UnknownTopic { .. })) {
-            return answer;
-        }
-
-        let tail = if let Source::Tail(name) = &question.source { Some(name.clone()) } else { None };
-        let request = PreviousRequest { tail, filter: question.filter.clone(), has_query: question.has_query };
-        let PreviousResponse { mut requests, dropped, is_start } =
-            calls::ask(&self.store, node, PREVIOUS_TOPIC, &(request, question.slower_than), timeout).await?;
-
-        let mut found = Found::default();
-        if let Source::Record(lookup) = &question.source {
-            requests.retain(|request| is_looked_up(request, lookup));
-            found.warnings.push("runs an older release, which keeps only a few failures of the last hour".to_owned());
-        }
-        found.requests = requests.into_iter().map(LiveRequest::from).collect();
-        Ok(TailResponse { found, dropped, is_start })
     }
 
     async fn own_tail(&self, mut request: TailRequest) -> TailResponse {
@@ -211,11 +163,6 @@ fn fitting<'a>(requests: impl Iterator<Item = &'a LiveRequest>) -> usize {
     fitting.count()
 }
 
-fn is_looked_up(request: &RequestSummary, lookup: &Lookup) -> bool {
-    let is_in_period = time::of_text(&request.time).is_some_and(|time| (lookup.since..lookup.until).contains(&time));
-    is_in_period && lookup.id.as_ref().is_none_or(|id| *id == request.request_id)
-}
-
 fn left_out_row(Count { rule, status, cause, first, last, count }: Count) -> LeftOutRequests {
     let status = Some(status).filter(|status| *status != 0);
     LeftOutRequests { rule, status, cause, first: Time(time::text(first)), last: Time(time::text(last)), count }
@@ -255,6 +202,5 @@ mod tests {
     #[test]
     fn messages_match_their_samples() {
         crate::store::topic_samples::check_json::<TailRequest, TailResponse>(TOPIC);
-        crate::store::topic_samples::check::<(PreviousRequest, Duration), PreviousResponse>(PREVIOUS_TOPIC);
     }
 }
