@@ -45,7 +45,7 @@ impl Renewal {
 
     /// The CA's answer at `now`, with its `Retry-After`.
     pub(crate) fn answered(facts: &Facts, window: Window, retry_after: Duration, now: Timestamp) -> Self {
-        let longest = ASK_MAX.min(life(facts) / 12).max(ASK_MIN);
+        let longest = ASK_MAX.min(life(facts) / ASKS_PER_LIFE_MIN).max(ASK_MIN);
         let ask_at = later(now, retry_after.clamp(ASK_MIN, longest));
         Self { serial: facts.serial.clone(), window: Some(window), ask_at }
     }
@@ -71,31 +71,44 @@ impl Window {
     }
 }
 
-/// When to renew: at a point of the CA's window that is chosen by chance, the same on every node; without advice at
-/// two thirds of the life, or half of one under ten days, and up to a twentieth of it earlier, so that names issued
-/// together are not renewed together.
-/// Advice to wait longer than nine tenths of the life is not followed. One that was brought in is left alone until a
-/// week, or a sixth of a short life, before its end.
+/// When to renew a certificate. Every node computes the same time.
+///
+/// If the CA has given a window, that is a pseudo-random point in it, but no later than after nine tenths of the lifetime.
 pub fn renew_at(name: &str, facts: &Facts, renewal: Option<&Renewal>) -> Timestamp {
+    let life = life_seconds(facts);
+    let at_age =
+        |seconds: i64| Timestamp::from_second(facts.not_before.as_second() + seconds).unwrap_or(facts.not_before);
     if facts.managed == Managed::Import {
-        let life = life_seconds(facts);
-        let left = IMPORTED_LEFT.min(life / 6);
-        return Timestamp::from_second(facts.not_before.as_second() + life - left).unwrap_or(facts.not_before);
+        return at_age(replacement_age_of_import(life));
     }
+
     let advised = renewal.filter(|renewal| renewal.serial == facts.serial).and_then(|renewal| renewal.window);
-    let (start, life) = (facts.not_before.as_second(), life_seconds(facts));
-    let after = |seconds: i64| Timestamp::from_second(start + seconds).unwrap_or(facts.not_before);
-    let due = if life < SHORT_LIFE { life / 2 } else { life / 3 * 2 };
-    match advised {
-        Some(window) => window.point(spread_of(&[name, &facts.serial])).min(after(life / 10 * 9)),
-        None => after(due - life / 20 * i64::from(spread_of(&[name])) / i64::from(u16::MAX)),
-    }
+    let Some(window) = advised else { return at_age(default_renewal_age(name, life)) };
+
+    let latest = at_age(life / 10 * 9);
+    window.point(spread_of(&[name, &facts.serial])).min(latest)
 }
 
-/// Whether a renewal at `now` is due to advice only, and that within a day of issuing, or a sixth of a short life.
-pub(crate) fn is_hasty(name: &str, former: &Facts, now: Timestamp) -> bool {
-    let early = HASTY.min(life(former) / 6);
-    now < later(former.not_before, early) && renew_at(name, former, None) > now
+/// An imported certificate is replaced a week before it expires, or a sixth of a short lifetime. In seconds.
+fn replacement_age_of_import(life: i64) -> i64 {
+    let remaining = IMPORT_REMAINING_SECONDS.min(life / 6);
+    life - remaining
+}
+
+/// Without the CA's advice, a certificate is renewed after two thirds of its lifetime, or after half of a short one. In seconds.
+fn default_renewal_age(name: &str, life: i64) -> i64 {
+    let due = if life < SHORT_LIFE { life / 2 } else { life / 3 * 2 };
+
+    // Names that were issued together are not renewed together.
+    let jitter_max = life / 20;
+    let jitter = jitter_max * i64::from(spread_of(&[name])) / i64::from(u16::MAX);
+    due - jitter
+}
+
+/// Whether only the CA's advice makes a renewal due at `now`, within a day of the issuance or a sixth of a short lifetime.
+pub(crate) fn is_premature(name: &str, former: &Facts, now: Timestamp) -> bool {
+    let minimum_age = RENEWAL_AGE_MIN.min(life(former) / 6);
+    now < later(former.not_before, minimum_age) && renew_at(name, former, None) > now
 }
 
 /// When to ask the CA about the certificate; `since` = when this node began to look after it. Names are spread over
@@ -104,7 +117,7 @@ pub(crate) fn ask_at(name: &str, facts: &Facts, renewal: Option<&Renewal>, since
     match renewal.filter(|renewal| renewal.serial == facts.serial) {
         Some(renewal) => renewal.ask_at,
         None => {
-            let interval = ASK_INTERVAL.min(life(facts) / 12);
+            let interval = ASK_INTERVAL.min(life(facts) / ASKS_PER_LIFE_MIN);
             later(since.max(facts.not_before), interval.mul_f64(f64::from(spread_of(&[name])) / f64::from(u16::MAX)))
         }
     }
@@ -131,14 +144,16 @@ fn spread_of(texts: &[&str]) -> u16 {
     u16::from_be_bytes([a ^ c, b ^ d])
 }
 
-/// Seconds before the end of a certificate that was brought in when another is ordered in its place.
-const IMPORTED_LEFT: i64 = 7 * 24 * 3600;
+/// So long before an imported certificate expires, another one is ordered.
+const IMPORT_REMAINING_SECONDS: i64 = 7 * 24 * 3600;
 /// Seconds; as in Let's Encrypt's integration guide.
 const SHORT_LIFE: i64 = 10 * 24 * 3600;
-/// A certificate is young until then.
-const HASTY: Duration = Duration::from_hours(24);
+/// See [`is_premature`].
+const RENEWAL_AGE_MIN: Duration = Duration::from_hours(24);
 /// Names are first asked about within this time.
 const ASK_INTERVAL: Duration = Duration::from_hours(6);
+/// Shortens the intervals for a certificate with a short lifetime.
+const ASKS_PER_LIFE_MIN: u32 = 12;
 /// Bounds on the CA's `Retry-After` (RFC 9773 section 4.3.2).
 const ASK_MIN: Duration = Duration::from_mins(1);
 const ASK_MAX: Duration = Duration::from_hours(24);
@@ -215,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_renewal_of_a_young_certificate_is_hasty() {
+    fn only_the_renewal_of_a_young_certificate_is_premature() {
         for (life, now, expected) in [
             (90 * DAY, DAY - 1, true),
             (90 * DAY, DAY, false),
@@ -223,7 +238,7 @@ mod tests {
             (3 * DAY, DAY / 2, false),
             (90 * DAY, 80 * DAY, false),
         ] {
-            assert_eq!(is_hasty("a.example", &facts(0, life), at(now)), expected, "{life} {now}");
+            assert_eq!(is_premature("a.example", &facts(0, life), at(now)), expected, "{life} {now}");
         }
     }
 

@@ -63,7 +63,7 @@ pub(crate) enum IssueError {
         "the CA requested renewal of the previous certificate within a day of issuing it; if this repeats, \
          contact the CA"
     )]
-    Hasty,
+    PrematureRenewal,
     #[error("the order was not complete after {} s", timeout.as_secs())]
     TooSlow { timeout: Duration },
     #[error("the certificate was not revoked: {0}")]

@@ -203,8 +203,8 @@ impl<V: Vault> Reconciler<V> {
             return Err(IssueError::BornOld);
         }
         let is_renewal = matches!(urgency, Urgency::Renewal { .. });
-        if is_renewal && facts.as_ref().is_some_and(|former| renewal::is_hasty(name, former, now)) {
-            return Err(IssueError::Hasty);
+        if is_renewal && facts.as_ref().is_some_and(|former| renewal::is_premature(name, former, now)) {
+            return Err(IssueError::PrematureRenewal);
         }
 
         if attempts.is_some() || self.store.attempts(name).await?.is_some() {

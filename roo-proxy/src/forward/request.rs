@@ -46,7 +46,7 @@ struct Passed {
     te: bool,
     /// The client takes trailers.
     trailers: bool,
-    /// It waits for leave to send its body.
+    /// It waits for `100 Continue` before it sends its body.
     expects: bool,
 }
 
@@ -106,7 +106,7 @@ impl<'a> Outgoing<'a> {
             && !matches!(self.request.method, "GET" | "HEAD" | "OPTIONS" | "DELETE" | "TRACE")
     }
 
-    /// Whether the client waits for leave to send its body, and the upstream is told so (RFC 9110 §10.1.1).
+    /// Whether the client waits for `100 Continue`, and the upstream is told so (RFC 9110 §10.1.1).
     pub(crate) fn expects(&self) -> bool {
         let mut fields = self.request.fields.of_kind(Kind::Expect);
         !self.request.is_http10()

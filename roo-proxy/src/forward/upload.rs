@@ -121,10 +121,10 @@ pub(crate) struct Upload {
     pub(crate) written: bool,
     /// Whether the client has sent any of its body.
     pub(crate) begun: bool,
-    /// Whether the client was still waiting for leave to send its body when the answer came.
-    pub(crate) lacks_leave: bool,
+    /// Whether the client was still waiting for `100 Continue` when the response came.
+    pub(crate) lacks_continue: bool,
     /// Whether the upstream could take more than the client has sent.
-    pub(crate) starved: bool,
+    pub(crate) waits_for_client: bool,
     done: bool,
     waiting: Option<Box<Waiting>>,
 }
@@ -180,8 +180,8 @@ impl Upload {
             refused: false,
             written: false,
             begun,
-            lacks_leave: false,
-            starved: false,
+            lacks_continue: false,
+            waits_for_client: false,
             done: false,
             waiting: None,
         }
@@ -256,7 +256,7 @@ impl Upload {
             let has_spliced = may_splice && ready!(self.poll_splice(context, client, upstream))?;
             let waits = self.more && self.fill(context, client, has_spliced)?;
             if !self.out.is_empty() {
-                self.starved = false;
+                self.waits_for_client = false;
                 let Poll::Ready(written) = Pin::new(&mut *upstream).poll_write(context, &self.out) else {
                     return self.poll_evicted(context, client, upstream);
                 };
@@ -272,7 +272,7 @@ impl Upload {
                 continue;
             }
             ready!(Pin::new(&mut *upstream).poll_flush(context)).map_err(|_: io::Error| UploadFault::Upstream)?;
-            self.starved = waits;
+            self.waits_for_client = waits;
             if waits {
                 return self.poll_evicted(context, client, upstream);
             }
@@ -311,7 +311,7 @@ impl Upload {
 
             // A slow upstream must not hold the empty buffer beside the pipe.
             upload_buffer::give(std::mem::take(&mut self.out));
-            self.starved = false;
+            self.waits_for_client = false;
             match stream.poll_send_with(context, |socket| pipe.send(socket)) {
                 Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(UploadFault::Upstream)),
                 Poll::Ready(Ok(bytes)) => moved += bytes as u64,
@@ -352,7 +352,7 @@ impl Upload {
         let waiting = self.waiting.get_or_insert_default();
         let read = self.body_bytes as u64;
         let mut bytes = self.kept.as_ref().map_or(0, BytesMut::capacity);
-        if self.starved {
+        if self.waits_for_client {
             upload_buffer::give(std::mem::take(&mut self.out));
             client.socket().into_iter().for_each(|socket| waiting.source.drained(socket, read));
         } else {
@@ -386,7 +386,7 @@ impl Upload {
     /// Whether the request goes on behind a complete response with this status: who answers early may want all of it
     /// still. But a client that is refused should stop, and one that waits for leave may never begin.
     pub(crate) fn has_rest(&self, status: Option<u16>) -> bool {
-        !self.is_over() && (self.begun || !self.lacks_leave) && status.is_some_and(|status| status < 400)
+        !self.is_over() && (self.begun || !self.lacks_continue) && status.is_some_and(|status| status < 400)
     }
 
     /// Sends what is left behind a complete response. Ready once all is sent, the upstream wants no more, or nothing
@@ -400,7 +400,7 @@ impl Upload {
         if self.poll(context, client, &mut upstream.stream).is_ready() || upstream.poll_refusal(context).is_ready() {
             return Poll::Ready(());
         }
-        upstream.activity.starves(self.starved);
+        upstream.activity.set_waits_for_client(self.waits_for_client);
         upstream.activity.poll_expired(context)
     }
 

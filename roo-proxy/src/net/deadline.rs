@@ -47,7 +47,7 @@ pub(crate) struct Activity {
     /// Milliseconds for the response head.
     response: Cell<u64>,
     /// Whether the client has yet to send a part of the body that the response waits for.
-    starved: Cell<bool>,
+    waits_for_client: Cell<bool>,
     /// Whether the request is a stream of messages, whose client may be silent for as long as that of a tunnel.
     is_request_stream: Cell<bool>,
     /// As the routes of its exchanges have it; none before the first.
@@ -194,7 +194,7 @@ impl Activity {
     /// A response head is due within `limit` of the last byte that goes out.
     pub(crate) fn await_response(&self, limit: Duration) {
         self.response.set(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
-        self.starved.set(false);
+        self.waits_for_client.set(false);
         self.enter(Phase::Response);
     }
 
@@ -216,14 +216,14 @@ impl Activity {
         self.await_response(body.min(REST_WITHIN));
     }
 
-    /// Marks the request as a stream of messages: while it [starves](Activity::starves) the response, the tunnel timeout counts.
+    /// Marks the request as a stream of messages: while the response waits for the client, the tunnel timeout counts.
     pub(crate) fn set_request_stream(&self) {
         self.is_request_stream.set(true);
     }
 
     /// Whether the response waits for more of the request. From then on the patience with bodies counts, if it is greater.
-    pub(crate) fn starves(&self, starved: bool) {
-        if !self.starved.replace(starved) && starved {
+    pub(crate) fn set_waits_for_client(&self, waits_for_client: bool) {
+        if !self.waits_for_client.replace(waits_for_client) && waits_for_client {
             self.touch();
         }
     }
@@ -333,7 +333,7 @@ impl Activity {
                 let response = Duration::from_millis(self.response.get());
                 // Without a response timeout, a stalled upload would hold the application's worker for ever.
                 let upload = || body().max(if response < NO_TIMEOUT { response } else { timeouts.response });
-                match (self.starved.get(), self.is_request_stream.get()) {
+                match (self.waits_for_client.get(), self.is_request_stream.get()) {
                     (false, _) => response,
                     (true, false) => upload(),
                     (true, true) => upload().max(tunnel()),
@@ -399,7 +399,7 @@ impl Sweep {
             since: Cell::new(self.worker.now.get()),
             noticed: Cell::new(None),
             response: Cell::new(0),
-            starved: Cell::new(false),
+            waits_for_client: Cell::new(false),
             is_request_stream: Cell::new(false),
             patience: Cell::default(),
             exchanges: Cell::new(0),
@@ -605,7 +605,7 @@ mod tests {
         bench.pass(2).await;
         for _ in 0..59 {
             // Seen again and again, it still began once.
-            activity.starves(true);
+            activity.set_waits_for_client(true);
             bench.pass(1).await;
             assert!(!is_over(&activity));
         }
@@ -620,7 +620,7 @@ mod tests {
         activity.await_response(NO_TIMEOUT);
         bench.pass(3_600).await;
         assert!(!is_over(&activity));
-        activity.starves(true);
+        activity.set_waits_for_client(true);
         bench.pass(60).await;
         assert!(is_over(&activity));
     }
@@ -638,7 +638,7 @@ mod tests {
         assert!(is_over(&activity));
         // A pause of the client is not the upstream's.
         activity.await_rest();
-        activity.starves(true);
+        activity.set_waits_for_client(true);
         bench.pass(59).await;
         assert!(!is_over(&activity));
     }

@@ -24,9 +24,9 @@ pub(super) struct Attempt<'a> {
     pub(super) interims: u32,
     /// The memory that they would take if the client read none of them.
     pub(super) interim_bytes: u32,
-    /// The client sends its body once it is told to.
-    pub(super) needs_leave: bool,
-    /// Whether Roo tells it if the upstream does not.
+    /// The client has sent `Expect: 100-continue`, and holds its body back until it gets that status.
+    pub(super) client_expects_continue: bool,
+    /// Whether Roo sends `100 Continue` itself if the upstream does not.
     pub(super) may_continue: bool,
     pub(super) began: Instant,
     /// When the client last made the upstream wait for its body.
@@ -65,7 +65,7 @@ impl Attempt<'_> {
         context: &mut Context<'_>,
         client: &mut D,
     ) -> Poll<Result<usize, AttemptError>> {
-        if self.upload.starved {
+        if self.upload.waits_for_client {
             self.resumed = Some(Instant::now());
         }
         match self.upload.poll(context, client, &mut self.connection.stream) {
@@ -77,16 +77,18 @@ impl Attempt<'_> {
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
 
-        if self.needs_leave
+        if self.client_expects_continue
             && self.may_continue
             && !self.upload.begun
             && self.connection.activity.response_timeout() > CONTINUE_TIMEOUT
             && self.upload.poll_continue(context, client).is_ready()
         {
-            self.needs_leave = false;
+            self.client_expects_continue = false;
         }
-        let is_asked = !self.needs_leave || self.interims > 0 || self.upload.begun;
-        self.connection.activity.starves(self.upload.starved && is_asked && !self.upload.is_over());
+        let client_may_send = !self.client_expects_continue || self.interims > 0 || self.upload.begun;
+        self.connection
+            .activity
+            .set_waits_for_client(self.upload.waits_for_client && client_may_send && !self.upload.is_over());
 
         loop {
             let head = if self.connection.input.is_empty() { Ok(None) } else { self.head(client) };
@@ -148,7 +150,7 @@ impl Attempt<'_> {
             return Ok(Some(length));
         }
 
-        self.needs_leave &= response.status != 100;
+        self.client_expects_continue &= response.status != 100;
         let is_repeated_continue = response.status == 100 && self.upload.has_sent_continue();
         if !is_repeated_continue && self.interim_bytes < INTERIM_BYTES_MAX {
             self.interim_bytes += (length + INTERIM_OVERHEAD_BYTES) as u32;

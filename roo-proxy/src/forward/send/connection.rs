@@ -218,7 +218,7 @@ impl<'a> Sending<'a> {
 
         connection.activity.allow(Patience::of(&self.entry.route, &self.worker.timeouts()));
         connection.activity.await_response(self.response_timeout());
-        let needs_leave = self.outgoing.expects();
+        let client_expects_continue = self.outgoing.expects();
         Attempt {
             buffers: &self.worker.buffers,
             connection,
@@ -226,8 +226,8 @@ impl<'a> Sending<'a> {
             end: HeadEnd::default(),
             interims: 0,
             interim_bytes: 0,
-            needs_leave,
-            may_continue: needs_leave && !*self.entry.route.settings().await_continue,
+            client_expects_continue,
+            may_continue: client_expects_continue && !*self.entry.route.settings().await_continue,
             // Without a wait in between it is still the moment at which the request came.
             began: self.connect_by.map_or(self.outgoing.began, |_| Instant::now()),
             resumed: None,
@@ -261,7 +261,7 @@ pub(super) fn poll_attempt<D: Downstream>(
 ) -> Poll<Result<usize, AttemptError>> {
     let polled = attempt.poll(context, client);
     if polled.is_pending() {
-        picked.in_flight.waits_for_client(attempt.upload.starved);
+        picked.in_flight.waits_for_client(attempt.upload.waits_for_client);
     }
     polled
 }

@@ -120,7 +120,7 @@ impl Sending<'_> {
         let input_is_empty = attempt.connection.input.is_empty();
         let exchange = attempt.connection.http2()?;
         match lost {
-            AttemptError::Late if !attempt.upload.starved => {
+            AttemptError::Late if !attempt.upload.waits_for_client => {
                 // The connection may be dead, or just the one request slow.
                 exchange.doubt();
                 None

@@ -30,7 +30,7 @@ impl Sending<'_> {
     ) -> PendingResponse {
         let now = Instant::now();
         self.answered(picked, &attempt, head, now);
-        attempt.upload.lacks_leave = Self::withholds_continue(&attempt);
+        attempt.upload.lacks_continue = Self::withholds_continue(&attempt);
         let Attempt { mut connection, mut upload, .. } = attempt;
         connection.stop_probing();
         connection.activity.enter(Phase::Exchange);
@@ -134,7 +134,7 @@ impl Sending<'_> {
             (Some(missed), _) => missed,
             (None, AttemptError::Client(failure)) => return Missed::Over(failure),
             (None, AttemptError::Gone) => return Missed::Gone,
-            (None, AttemptError::Late) if attempt.upload.starved && !Self::withholds_continue(&attempt) => {
+            (None, AttemptError::Late) if attempt.upload.waits_for_client && !Self::withholds_continue(&attempt) => {
                 return Missed::Over(Failure::RequestTimeout);
             }
             (None, AttemptError::Late) => {
@@ -205,7 +205,7 @@ impl Sending<'_> {
 
     /// Whether the client has not sent its body because the upstream never sent `100 Continue`.
     fn withholds_continue(attempt: &Attempt<'_>) -> bool {
-        attempt.needs_leave && attempt.interims == 0 && !attempt.upload.begun
+        attempt.client_expects_continue && attempt.interims == 0 && !attempt.upload.begun
     }
 }
 

@@ -270,7 +270,7 @@ impl Relay {
     }
 
     fn waits_for_client(&self) -> bool {
-        self.is_blocked || self.upload.starved && !self.upload.is_over()
+        self.is_blocked || self.upload.waits_for_client && !self.upload.is_over()
     }
 
     /// Tells the passive health checks what the response waits for. A body without a length is a stream once it has begun,

@@ -22,7 +22,7 @@ use crate::error::Failure;
 use crate::features::cluster::forgotten_volume::ForgottenVolumes;
 use crate::features::cluster::{self, restore};
 use crate::features::monitor::{self, Monitor};
-use crate::features::settings::record::Record;
+use crate::features::settings::record::SettingsRecord;
 use crate::features::settings::running::Running;
 use crate::features::settings::switch::Switch;
 use crate::features::sites::{self, SiteStore};
@@ -270,7 +270,7 @@ async fn prepare_process(config: &Config, warnings: &[String]) -> Result<(Metric
 /// Applies the stored settings in this node's copy of the store. If that is outdated, the rollout corrects it before the node serves.
 async fn apply_own_copy(switch: &Arc<Switch>, store: &Store, vault: &Vault) -> Result<(), Failure> {
     // The rollout reports a record that cannot be read.
-    let values = Record::load(store, vault, ReadLevel::Stale).await.unwrap_or_default().values;
+    let values = SettingsRecord::load(store, vault, ReadLevel::Stale).await.unwrap_or_default().values;
     let prepared = switch.prepare(values, Vec::new()).await.map_err(Failure::Failed)?;
     switch.commit(prepared).await;
     Ok(())

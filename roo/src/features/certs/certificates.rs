@@ -62,7 +62,7 @@ impl Known {
         certificates
     }
 
-    fn apply(&mut self, reset: bool, changes: Vec<Change>) {
+    fn apply(&mut self, reset: bool, changes: Vec<CertificateUpdate>) {
         if reset {
             let stay: HashSet<&str> = changes.iter().map(|change| change.name.as_str()).collect();
             let gone: Vec<String> = self.facts.keys().filter(|name| !stay.contains(name.as_str())).cloned().collect();
@@ -70,7 +70,7 @@ impl Known {
                 self.remove(&name);
             }
         }
-        for Change { name, opened } in changes {
+        for CertificateUpdate { name, opened } in changes {
             match opened {
                 Some(Ok(Opened { pattern, facts, key, second })) => {
                     // One that was revoked is served until another takes its place, if there is to be another.
@@ -107,7 +107,7 @@ fn select(stored: &Inventory, name: &str) -> Option<CertificateChoice> {
 }
 
 /// What has become of the certificate for a name; `None`: it is gone.
-struct Change {
+struct CertificateUpdate {
     name: String,
     opened: Option<Result<Opened, String>>,
 }
@@ -121,7 +121,7 @@ struct Opened {
 }
 
 /// Opens what a batch brings, on all processors if it is much: to read and check a key takes longer than all the rest.
-async fn open_all(vault: &Arc<Vault>, batch: Batch) -> Vec<Change> {
+async fn open_all(vault: &Arc<Vault>, batch: Batch) -> Vec<CertificateUpdate> {
     if batch.events.len() < OPENED_ASIDE_MIN {
         return batch.events.into_iter().map(|event| open_event(vault, event)).collect();
     }
@@ -145,13 +145,13 @@ async fn open_all(vault: &Arc<Vault>, batch: Batch) -> Vec<Change> {
 /// From so many certificates on they are opened on threads for long work.
 const OPENED_ASIDE_MIN: usize = 16;
 
-fn open_event(vault: &Vault, event: Event) -> Change {
+fn open_event(vault: &Vault, event: Event) -> CertificateUpdate {
     let name = event.key().as_str().strip_prefix(keys::CERTIFICATE_PREFIX).unwrap_or_default().to_owned();
     let opened = match event {
         Event::Put { entry, .. } => Some(open(vault, &name, &entry.value)),
         Event::Delete { .. } => None,
     };
-    Change { name, opened }
+    CertificateUpdate { name, opened }
 }
 
 fn open(vault: &Vault, name: &str, record: &[u8]) -> Result<Opened, String> {

@@ -35,16 +35,16 @@ impl Signed {
         Signed { name, key: roo_proxy::certified_key(&chain, &key).unwrap(), facts }
     }
 
-    fn stored(&self, facts: Facts) -> Change {
+    fn stored(&self, facts: Facts) -> CertificateUpdate {
         let opened = Opened { pattern: self.name.parse().unwrap(), facts, key: self.key.clone(), second: None };
-        Change { name: self.name.to_owned(), opened: Some(Ok(opened)) }
+        CertificateUpdate { name: self.name.to_owned(), opened: Some(Ok(opened)) }
     }
 
-    fn imported_until(&self, left: SignedDuration) -> Change {
+    fn imported_until(&self, left: SignedDuration) -> CertificateUpdate {
         self.stored(Facts { not_after: clock::now() + left, managed: Managed::Import, ..self.facts.clone() })
     }
 
-    fn draw(&self, random: &mut Rng) -> Option<Change> {
+    fn draw(&self, random: &mut Rng) -> Option<CertificateUpdate> {
         let now = clock::now();
         let not_after = now + SignedDuration::from_hours(random.choice([-9000, -1, 0, 1, 24, 9000])?);
         let not_before = not_after - SignedDuration::from_hours(10_000);
@@ -85,7 +85,7 @@ impl Site {
         Site { proxy, address, client: Arc::new(config).into(), signed }
     }
 
-    fn serve(&self, host: &str, stored: Vec<Change>) -> Inventory {
+    fn serve(&self, host: &str, stored: Vec<CertificateUpdate>) -> Inventory {
         let mut routes = RouteTable::default();
         routes.set(&format!("{host}:https").parse().unwrap(), "http://127.0.0.1:1".parse().unwrap());
         self.proxy.control().set_routes(routes);

@@ -81,7 +81,7 @@ pub(crate) struct Monitor {
     scaled: scale::ScalerStatus,
     traffic: Mutex<traffic::Recorder>,
     archive: traffic::archive::Archive,
-    record: Arc<requests::record::Record>,
+    record: Arc<requests::record::RequestRecord>,
     settings: doctor::Settings,
     name: String,
     notifier: notify::NotifierState,
@@ -124,7 +124,7 @@ impl Monitor {
                 context.settings.live(StorableConfig::dashboard_rule),
             )),
             archive: traffic::archive::Archive::new(&context.config.data_dir),
-            record: requests::record::Record::start(context, discovery.catalog.clone()),
+            record: requests::record::RequestRecord::start(context, discovery.catalog.clone()),
             settings: doctor::Settings::new(context.config, context.settings.clone(), listeners),
         });
 

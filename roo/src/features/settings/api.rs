@@ -11,10 +11,10 @@ use roo_route::policy::REDACTED;
 use roo_route::{HostName, HostPattern};
 
 use super::model::{
-    Change, ChangeState, NewSettings, NodeProgress, NodeState, OwnSetting, Setting, Settings, SettingsChanged,
+    ChangeState, NewSettings, NodeProgress, NodeState, OwnSetting, Setting, Settings, SettingsChange, SettingsChanged,
     SettingsNode,
 };
-use super::record::{Edits, Record, edited};
+use super::record::{Edits, SettingsRecord, edited};
 use super::report::{self, Reported};
 use super::running::Running;
 use super::trial;
@@ -61,17 +61,17 @@ async fn list(State(api): Shared) -> Result<Json<Settings>, ApiError> {
 }
 
 /// `GET /roo/v1/settings/changes`.
-async fn changes(State(api): Shared) -> Result<Json<Vec<Change>>, ApiError> {
+async fn changes(State(api): Shared) -> Result<Json<Vec<SettingsChange>>, ApiError> {
     Ok(Json(read(&api).await?.changes))
 }
 
 /// Without a quorum, it reads this node's copy.
-async fn read(api: &SettingsApi) -> Result<Record, ApiError> {
+async fn read(api: &SettingsApi) -> Result<SettingsRecord, ApiError> {
     let level = if api.store.is_current() { ReadLevel::Linearizable } else { ReadLevel::Stale };
-    Ok(Record::load(&api.store, &api.vault, level).await?)
+    Ok(SettingsRecord::load(&api.store, &api.vault, level).await?)
 }
 
-fn setting(definition: &Definition, record: &Record, nodes: &[Reported]) -> Setting {
+fn setting(definition: &Definition, record: &SettingsRecord, nodes: &[Reported]) -> Setting {
     let stored = record.values.get(definition.name).map(|value| shown(definition.name, value));
     let own = nodes.iter().filter_map(|node| {
         let own = node.report.as_ref()?.own.get(definition.name)?;
@@ -114,7 +114,7 @@ async fn change(
 
     // A node's progress, or its settings about labels, can change the record between the read and the write.
     loop {
-        let mut record = Record::load(&api.store, &api.vault, ReadLevel::Linearizable).await?;
+        let mut record = SettingsRecord::load(&api.store, &api.vault, ReadLevel::Linearizable).await?;
         let mut edits = edits(&request, &record).map_err(bad_setting)?;
         if let Some(steps) = &steps {
             steps.describe(edits.iter().map(audited).collect());
@@ -152,7 +152,7 @@ async fn change(
     }
 }
 
-fn edits(request: &NewSettings, record: &Record) -> Result<Edits, String> {
+fn edits(request: &NewSettings, record: &SettingsRecord) -> Result<Edits, String> {
     let mut listed = Vec::new();
     for (name, value) in &request.set {
         let definition = Definition::storable(name)?;
@@ -178,14 +178,14 @@ fn audited((name, value): (&String, &Option<String>)) -> String {
     format!("{} {name}", if value.is_some() { "set" } else { "unset" })
 }
 
-fn refuse_if_busy(record: &Record) -> Result<(), ApiError> {
-    let Some(Change { id, by, .. }) = record.in_progress() else { return Ok(()) };
+fn refuse_if_busy(record: &SettingsRecord) -> Result<(), ApiError> {
+    let Some(SettingsChange { id, by, .. }) = record.in_progress() else { return Ok(()) };
     let message = format!("the nodes are still applying change {id} of the settings, by {by}");
     Err(ApiError::new(StatusCode::CONFLICT, "settings-busy", message).hint("try again when it has ended"))
 }
 
 /// Returns warnings.
-async fn check(api: &SettingsApi, record: &Record, edits: &Edits) -> Result<Vec<String>, ApiError> {
+async fn check(api: &SettingsApi, record: &SettingsRecord, edits: &Edits) -> Result<Vec<String>, ApiError> {
     let running = api.running.clone();
     let values = edited(&record.values, edits);
     let names: Vec<String> = edits.keys().cloned().collect();
@@ -222,13 +222,13 @@ fn overrides(edits: &Edits, nodes: &[Reported]) -> Vec<String> {
     warnings.collect()
 }
 
-fn new_change(id: u64, rights: &Rights, edits: &Edits, nodes: &[Reported]) -> Change {
+fn new_change(id: u64, rights: &Rights, edits: &Edits, nodes: &[Reported]) -> SettingsChange {
     let set = edits.iter().filter_map(|(name, value)| Some((name.clone(), shortened(shown(name, value.as_ref()?)))));
     let unset = edits.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.clone());
     let nodes =
         nodes.iter().map(|it| NodeProgress { id: Id::of(it.id), name: it.name.clone(), state: NodeState::Waiting });
 
-    Change {
+    SettingsChange {
         id,
         time: clock::now().into(),
         by: rights.who.to_string(),

@@ -9,7 +9,9 @@ use clap::Subcommand;
 use http::Method;
 use serde_json::json;
 
-use super::model::{Change, ChangeState, NewSettings, NodeState, Setting, Settings, SettingsChanged, SettingsNode};
+use super::model::{
+    ChangeState, NewSettings, NodeState, Setting, Settings, SettingsChange, SettingsChanged, SettingsNode,
+};
 use crate::cli::client::{self, ClientArgs};
 use crate::cli::output;
 use crate::cli::response::{body, cells};
@@ -114,12 +116,12 @@ async fn change(client: &ClientArgs, request: &NewSettings, no_wait: bool) -> Re
 }
 
 /// Prints the progress until the change has ended.
-async fn wait(client: &ClientArgs, mut change: Change) -> Result<Change, Failure> {
+async fn wait(client: &ClientArgs, mut change: SettingsChange) -> Result<SettingsChange, Failure> {
     let mut last_progress = Instant::now();
     while matches!(change.state, ChangeState::Applying | ChangeState::RollingBack) {
         tokio::time::sleep((last_progress.elapsed() / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
         // The API may fail for a moment, for example during an election.
-        let polled = client.json::<Vec<Change>>("/roo/v1/settings/changes").await;
+        let polled = client.json::<Vec<SettingsChange>>("/roo/v1/settings/changes").await;
         let latest = polled.map(|all| all.into_iter().find(|it| it.id == change.id && *it != change));
 
         match latest {
@@ -141,7 +143,7 @@ async fn wait(client: &ClientArgs, mut change: Change) -> Result<Change, Failure
     Ok(change)
 }
 
-fn print_progress(client: &ClientArgs, before: &Change, now: &Change) {
+fn print_progress(client: &ClientArgs, before: &SettingsChange, now: &SettingsChange) {
     let begins_rollback = now.error != before.error;
     if begins_rollback {
         client.report("a node cannot start with the change; rolling back");

@@ -37,7 +37,7 @@ pub(super) const FEATURE: Feature = Feature {
     openapi: &[include_str!("openapi.yaml")],
     schemas: bodies! {
         requests: [model::NewSettings],
-        responses: [model::Settings, model::SettingsChanged, model::Change],
+        responses: [model::Settings, model::SettingsChanged, model::SettingsChange],
     },
     examples: cli::EXAMPLES,
     exemptions: &[],

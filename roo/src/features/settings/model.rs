@@ -71,13 +71,12 @@ pub(crate) struct SettingsChanged {
     #[serde(flatten)]
     pub(crate) written: Written,
     /// `null` if the cluster has these settings already.
-    pub(crate) change: Option<Change>,
+    pub(crate) change: Option<SettingsChange>,
 }
 
 // It is also stored, so a new field needs a default.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "SettingsChange")]
-pub(crate) struct Change {
+pub(crate) struct SettingsChange {
     /// Counts from 1.
     pub(crate) id: u64,
     pub(crate) time: Time,

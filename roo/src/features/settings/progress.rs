@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::model::{ChangeState, NodeProgress, NodeState};
-use super::record::Record;
+use super::record::SettingsRecord;
 use crate::model::Id;
 
 /// How long the leader waits for unreachable nodes. A new leader has not heard from all nodes at once.
@@ -36,7 +36,7 @@ pub(super) fn refusal(node: &str, reason: &str) -> String {
 }
 
 /// The record after the node's next write. `None` if the node has nothing to write now.
-pub(super) fn next_record(record: &Record, members: &[Member], own: &OwnState<'_>) -> Option<Record> {
+pub(super) fn next_record(record: &SettingsRecord, members: &[Member], own: &OwnState<'_>) -> Option<SettingsRecord> {
     let is_applying = record.in_progress()?.state == ChangeState::Applying;
     let has_reported = record.state_of(&own.id) == Some(NodeState::Done);
     let mut next = record.clone();
@@ -67,7 +67,7 @@ fn wait_for(member: &Member, state: Option<NodeState>) -> Duration {
 }
 
 /// The listed name is kept if it tells this node from others on the same machine.
-fn listed_name(record: &Record, own: &OwnState<'_>) -> String {
+fn listed_name(record: &SettingsRecord, own: &OwnState<'_>) -> String {
     let listed = record.in_progress().and_then(|change| change.nodes.iter().find(|node| node.id == own.id));
     listed.map(|node| node.name.as_str()).filter(|name| name.starts_with(own.name)).unwrap_or(own.name).to_owned()
 }
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     /// A change from `idle-timeout=1m` to `2m` on the nodes a, b and c.
-    fn record(states: [&str; 3]) -> Record {
+    fn record(states: [&str; 3]) -> SettingsRecord {
         let nodes: Vec<_> = ["a", "b", "c"]
             .iter()
             .zip(states)
@@ -94,14 +94,19 @@ mod tests {
         serde_json::from_value(record).unwrap()
     }
 
-    fn decide(record: &Record, is_c_reachable: bool, failure: Option<&str>, idle_seconds: u64) -> Option<Record> {
+    fn decide(
+        record: &SettingsRecord,
+        is_c_reachable: bool,
+        failure: Option<&str>,
+        idle_seconds: u64,
+    ) -> Option<SettingsRecord> {
         let members =
             ["a", "b", "c"].map(|id| Member { id: Id(id.to_owned()), is_reachable: id != "c" || is_c_reachable });
         let own = OwnState { id: Id("a".to_owned()), name: "a", failure, idle: Duration::from_secs(idle_seconds) };
         next_record(record, &members, &own)
     }
 
-    fn summary(record: &Record) -> String {
+    fn summary(record: &SettingsRecord) -> String {
         let change = &record.changes[0];
         let nodes: Vec<_> = change.nodes.iter().map(|node| node.state).collect();
         format!("{:?} {nodes:?} {}", change.state, record.values["idle-timeout"])

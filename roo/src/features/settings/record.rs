@@ -1,6 +1,6 @@
 //! The stored settings: one encrypted document with the values, the change that is being applied, and the latest changes.
 //!
-//! A change reaches [`Record::values`] only after all reachable nodes have switched to it. Until then it can be rolled back.
+//! A change reaches [`SettingsRecord::values`] only after all reachable nodes have switched to it. Until then it can be rolled back.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use roo_kv::{Op, ReadLevel, Revision, SealError, Store, Txn};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::model::{Change, ChangeState, NodeProgress, NodeState};
+use super::model::{ChangeState, NodeProgress, NodeState, SettingsChange};
 use crate::config::LabelSettings;
 use crate::config::stored::Values;
 use crate::model::Id;
@@ -23,18 +23,18 @@ pub(super) type Edits = BTreeMap<String, Option<String>>;
 /// The value of [`keys::SETTINGS`].
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Record {
+pub(crate) struct SettingsRecord {
     pub(crate) values: Values,
     /// Those of the newest change, while it is being applied.
     edits: Edits,
     /// Newest first. Only the first can be in progress.
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<SettingsChange>,
     /// `None` if the store has no record.
     #[serde(skip)]
     pub(crate) revision: Option<Revision>,
 }
 
-impl Record {
+impl SettingsRecord {
     pub(crate) async fn load(store: &Store, vault: &Vault, level: ReadLevel) -> Result<Self, ReadError> {
         // In data of format 9, this key has the settings about labels. It may lose them to the record, so it is read first.
         let label_settings = store.get(&keys::label_settings(), ReadLevel::Stale).await?;
@@ -75,7 +75,7 @@ impl Record {
         self.changes.first().map_or(0, |change| change.id)
     }
 
-    pub(super) fn in_progress(&self) -> Option<&Change> {
+    pub(super) fn in_progress(&self) -> Option<&SettingsChange> {
         self.changes.first().filter(|change| matches!(change.state, ChangeState::Applying | ChangeState::RollingBack))
     }
 
@@ -85,15 +85,15 @@ impl Record {
         Some(listed.map_or(NodeState::Waiting, |listed| listed.state))
     }
 
-    pub(super) fn begin(&mut self, change: Change, edits: Edits) {
+    pub(super) fn begin(&mut self, change: SettingsChange, edits: Edits) {
         self.edits = edits;
         self.changes.insert(0, change);
         self.changes.truncate(CHANGES_MAX);
     }
 
     /// Records a change that has failed before any node has used it.
-    pub(super) fn refuse(&mut self, change: Change, error: String) {
-        self.begin(Change { error: Some(error), ..change }, Edits::new());
+    pub(super) fn refuse(&mut self, change: SettingsChange, error: String) {
+        self.begin(SettingsChange { error: Some(error), ..change }, Edits::new());
         self.finish();
     }
 

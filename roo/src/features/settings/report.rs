@@ -10,7 +10,7 @@ use roo_route::policy::REDACTED;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::record::Record;
+use super::record::SettingsRecord;
 use super::running::Running;
 use crate::config::stored::Definition;
 use crate::context::Context;
@@ -49,7 +49,8 @@ pub(super) fn serve(context: &Context<'_>, running: Arc<Running>) {
     context.store.serve_calls(TOPIC, move |_, _| {
         let (store, vault, running) = (store.clone(), vault.clone(), running.clone());
         async move {
-            let record = Record::load(&store, &vault, ReadLevel::Stale).await.map_err(|error| error.to_string())?;
+            let record =
+                SettingsRecord::load(&store, &vault, ReadLevel::Stale).await.map_err(|error| error.to_string())?;
             Ok(Bytes::from(json!(report(&running, &record)).to_string()))
         }
     });
@@ -76,7 +77,7 @@ pub(super) async fn of_all_nodes(store: &Store) -> Vec<Reported> {
     reported
 }
 
-fn report(running: &Running, record: &Record) -> Report {
+fn report(running: &Running, record: &SettingsRecord) -> Report {
     let own = running.own.values().iter().map(|(name, own)| {
         let value = own.text.as_deref().map(|text| without_secrets(name, text));
         ((*name).to_owned(), Own { value, source: own.source.clone() })

@@ -10,7 +10,7 @@ use roo_kv::{ReadLevel, Revision, Role, Store};
 use tokio::time::{Instant, sleep};
 
 use super::progress::{self, Member, OwnState};
-use super::record::Record;
+use super::record::SettingsRecord;
 use super::switch::Switch;
 use crate::config::stored::Values;
 use crate::context::Context;
@@ -71,7 +71,7 @@ impl Rollout {
 
     /// Returns when to step again, even if the record stays the same.
     async fn step(&mut self) -> Result<Option<Duration>, ReadError> {
-        let record = Record::load(&self.store, &self.vault, ReadLevel::Stale).await?;
+        let record = SettingsRecord::load(&self.store, &self.vault, ReadLevel::Stale).await?;
         let failure = self.switch_to(record.target(), record.edited_names()).await.err();
 
         if record.in_progress().is_none() {
@@ -99,7 +99,7 @@ impl Rollout {
     }
 
     /// The write fails if another node has written the record meanwhile. The watch then causes the next step.
-    async fn write_progress(&mut self, record: &Record, failure: Option<&str>) -> Result<(), ReadError> {
+    async fn write_progress(&mut self, record: &SettingsRecord, failure: Option<&str>) -> Result<(), ReadError> {
         let status = self.store.status();
         let has_quorum = status.is_ready() && self.store.is_current();
         if !has_quorum || status.role != Role::Leader || self.idle.0 != record.revision {

@@ -12,7 +12,7 @@ use crate::store::vault::Vault;
 use crate::store::{as_seen, keys};
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Change {
+pub(super) enum RouteWrite {
     Put {
         key: Key,
         route: Box<Route>,
@@ -33,12 +33,12 @@ pub(super) enum Change {
 
 /// Replaces the deletion of each protected route that a remaining route would inherit from. Its service may be gone, or may
 /// have moved to another path or host.
-pub(super) fn keep_inherited(changes: &mut [Change], source: &str, snapshot: &Snapshot, served: &State) {
+pub(super) fn keep_inherited(changes: &mut [RouteWrite], source: &str, snapshot: &Snapshot, served: &State) {
     let exited = stopped::exited(snapshot);
     let mut after = None;
 
     for place in 0..changes.len() {
-        let Change::Delete { key, seen, .. } = &changes[place] else { continue };
+        let RouteWrite::Delete { key, seen, .. } = &changes[place] else { continue };
         let Some((rule, route)) = keys::rule_of(key.as_str()).zip(served.routes.get(key).and_then(Stored::route))
         else {
             continue;
@@ -53,15 +53,15 @@ pub(super) fn keep_inherited(changes: &mut [Change], source: &str, snapshot: &Sn
         let after = after.get_or_insert_with(|| table_after(changes, &served.table));
         let kept = kept::of(&rule, route, served);
         if (Removal { rule: &rule, route, changes, after }).exposes_heirs(&kept) {
-            changes[place] = Change::Keep { key: key.clone(), route: kept.into(), seen: *seen };
+            changes[place] = RouteWrite::Keep { key: key.clone(), route: kept.into(), seen: *seen };
         }
     }
 }
 
-fn table_after(changes: &[Change], before: &RouteTable) -> RouteTable {
+fn table_after(changes: &[RouteWrite], before: &RouteTable) -> RouteTable {
     let mut table = before.clone();
     table.change_rules(changes.iter().filter_map(|change| {
-        let route = if let Change::Put { route, .. } = change { Some(Route::clone(route)) } else { None };
+        let route = if let RouteWrite::Put { route, .. } = change { Some(Route::clone(route)) } else { None };
         Some((keys::rule_of(change.key().as_str())?, route))
     }));
     table
@@ -71,7 +71,7 @@ fn table_after(changes: &[Change], before: &RouteTable) -> RouteTable {
 struct Removal<'a> {
     rule: &'a RuleKey,
     route: &'a Route,
-    changes: &'a [Change],
+    changes: &'a [RouteWrite],
     after: &'a RouteTable,
 }
 
@@ -81,7 +81,7 @@ impl Removal<'_> {
         with_kept.set_rule(self.rule, kept.clone());
 
         let has_moved = self.changes.iter().any(|change| {
-            matches!(change, Change::Put { key, .. } if keys::rule_of(key.as_str()).is_some_and(|it| self.is_successor(&it)))
+            matches!(change, RouteWrite::Put { key, .. } if keys::rule_of(key.as_str()).is_some_and(|it| self.is_successor(&it)))
         });
         with_kept.heirs(self.rule).into_iter().any(|heir| {
             // If a service drops its password, that is meant for its own routes too.
@@ -110,7 +110,7 @@ impl Removal<'_> {
     }
 }
 
-impl Change {
+impl RouteWrite {
     pub(super) fn key(&self) -> &Key {
         let (Self::Put { key, .. } | Self::Delete { key, .. } | Self::Keep { key, .. }) = self;
         key

@@ -14,7 +14,7 @@ use roo_kv::{Batch, Entry, Error, Event, Key, LeaseId, Revision, Status, Store, 
 use roo_route::Route;
 use tokio::sync::watch;
 
-use super::change::{self, Change};
+use super::change::{self, RouteWrite};
 use super::daemon::Addresses;
 use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRules, service_of};
 use super::document::BuiltRules;
@@ -343,7 +343,7 @@ impl ContainerWriter {
         stored_routes: &StoredRoutes,
         containers: &Containers<'_>,
         status: &Status,
-    ) -> Vec<Change> {
+    ) -> Vec<RouteWrite> {
         let served = self.cache.state();
         let lag = level::lag(&self.store);
         let (mut routes, mut conflicts) =
@@ -374,7 +374,7 @@ async fn write_stopped(store: &Store, stopped: &Stopped, list: &StoppedList, lea
 }
 
 /// The transaction that makes the changes. `None` if a route cannot be encrypted.
-fn routes_txn(changes: &[Change], vault: &Vault, lease: LeaseId) -> Option<Txn> {
+fn routes_txn(changes: &[RouteWrite], vault: &Vault, lease: LeaseId) -> Option<Txn> {
     let parts: Result<(Vec<_>, Vec<_>), _> = changes.iter().map(|change| change.parts(vault, Some(lease))).collect();
     let (compare, success) =
         parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying")).ok()?;
@@ -384,7 +384,7 @@ fn routes_txn(changes: &[Change], vault: &Vault, lease: LeaseId) -> Option<Txn> 
 /// The services with routes in the store or the proxy that have a route change waiting to be written or loaded.
 fn services_with_pending_routes<'a>(
     stored_routes: &'a StoredRoutes,
-    changes: &'a [Change],
+    changes: &'a [RouteWrite],
     served: &'a Routes,
 ) -> BTreeSet<&'a str> {
     let in_store = |key: &Key| stored_routes.get(key)?.service();
@@ -394,10 +394,10 @@ fn services_with_pending_routes<'a>(
     let unloaded = stored_routes.keys().chain(served.keys()).filter(|key| !is_loaded(key));
     let with_routes: BTreeSet<&str> = stored_routes.values().filter_map(Stored::service).collect();
     let unwritten = changes.iter().flat_map(|change| match change {
-        Change::Put { key, route, .. } => {
+        RouteWrite::Put { key, route, .. } => {
             [in_store(key), service_of(SOURCE_PREFIX, route).filter(|service| with_routes.contains(service))]
         }
-        Change::Delete { key, .. } | Change::Keep { key, .. } => [in_store(key), None],
+        RouteWrite::Delete { key, .. } | RouteWrite::Keep { key, .. } => [in_store(key), None],
     });
     unloaded.flat_map(|key| [in_store(key), in_proxy(key)]).chain(unwritten).flatten().collect()
 }
@@ -466,7 +466,7 @@ fn plan(
     containers: &Containers<'_>,
     lag: Option<&level::Lag>,
     built: &mut BuiltRules,
-) -> (Vec<Change>, Vec<Conflict>) {
+) -> (Vec<RouteWrite>, Vec<Conflict>) {
     let own = || stored_routes.iter().filter(|(_, stored)| stored.lease == Some(containers.own));
     let stored_rules: StoredRules<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
     let mut desired_rules = DesiredRules::reusing(built, SOURCE_PREFIX, snapshot, &stored_rules);
@@ -487,7 +487,7 @@ fn plan(
         // Another node that leads requests there will say so itself.
         if !desired_rules.keeps(key, service) && !containers.run_on_other_nodes(service, rule) {
             let restricts_access = stored.route.as_ref().is_none_or(Route::restricts_access);
-            changes.push(Change::Delete { key: key.clone(), seen: stored.revision, restricts_access });
+            changes.push(RouteWrite::Delete { key: key.clone(), seen: stored.revision, restricts_access });
         }
     }
 
@@ -521,10 +521,10 @@ fn plan(
                 }
             }
         };
-        changes.push(Change::Put { key, route: desired.route.into(), seen });
+        changes.push(RouteWrite::Put { key, route: desired.route.into(), seen });
     }
 
-    changes.sort_by_key(Change::order);
+    changes.sort_by_key(RouteWrite::order);
     (changes, conflicts)
 }
 

@@ -18,7 +18,7 @@ fn plan(
     stored_routes: &StoredRoutes,
     own: LeaseId,
     there: &[&Record],
-) -> (Vec<Change>, Vec<Conflict>) {
+) -> (Vec<RouteWrite>, Vec<Conflict>) {
     let expiring_leases = BTreeSet::new();
     super::plan(
         snapshot,
@@ -52,9 +52,9 @@ fn container(hosts: &str, lease: LeaseId) -> Record {
     Record { revision: Revision(3), lease: Some(lease), instance }
 }
 
-fn written(changes: &[Change], lease: LeaseId) -> StoredRoutes {
-    let put = |change: &Change| match change {
-        Change::Put { key, route, .. } => {
+fn written(changes: &[RouteWrite], lease: LeaseId) -> StoredRoutes {
+    let put = |change: &RouteWrite| match change {
+        RouteWrite::Put { key, route, .. } => {
             Some((key.clone(), Stored { revision: Revision(3), lease: Some(lease), route: Some((**route).clone()) }))
         }
         _ => None,
@@ -62,8 +62,9 @@ fn written(changes: &[Change], lease: LeaseId) -> StoredRoutes {
     changes.iter().filter_map(put).collect()
 }
 
-fn deleted(changes: &[Change]) -> Vec<String> {
-    let key = |change: &Change| if let Change::Delete { key, .. } = change { Some(key.to_string()) } else { None };
+fn deleted(changes: &[RouteWrite]) -> Vec<String> {
+    let key =
+        |change: &RouteWrite| if let RouteWrite::Delete { key, .. } = change { Some(key.to_string()) } else { None };
     changes.iter().filter_map(key).collect()
 }
 

@@ -7,7 +7,7 @@ use roo_docker::{Exposed, Service, Severity, Snapshot, State, Update};
 use roo_route::ShellWord;
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
+use super::change::RouteWrite;
 use super::desired_rules::{Conflict, Effect};
 use super::document::BuiltRules;
 use super::{PLAIN_SOURCE_PREFIX, SOURCE_PREFIX, SwarmState, document, level, plan, service_of};
@@ -123,7 +123,7 @@ impl SwarmState {
             false => plan::Plan { changes: Vec::new(), conflicts: self.conflicts.borrow().clone() },
         };
         found.add_labels(&snapshot, &plan.conflicts, SOURCE_PREFIX, routes);
-        for key in plan.changes.iter().map(Change::key) {
+        for key in plan.changes.iter().map(RouteWrite::key) {
             let Some(rule) = keys::rule_of(key.as_str()) else { continue };
             let cause = format!("the new labels of route {rule} are not stored yet");
             found.add([rule.to_string()], Stage::Unstored, "", &Problem { cause, fix: String::new() });

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::{PLAIN_SOURCE_PREFIX, SOURCE_PREFIX};
 use crate::config::{Config, LabelSettings, SettingsWatch};
 use crate::features::routes::value;
-use crate::features::settings::record::Record;
+use crate::features::settings::record::SettingsRecord;
 use crate::store::vault::{ReadError, Vault};
 use crate::store::{as_seen, keys, scan_all};
 
@@ -31,7 +31,7 @@ const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
-    /// Written to the cluster's [`Record`]. Only data of format 9 has them under this key.
+    /// Written to the cluster's [`SettingsRecord`]. Only data of format 9 has them under this key.
     #[serde(flatten)]
     settings: LabelSettings,
     /// The proxies whose sites are published without a setting, since an earlier release had published them.
@@ -196,7 +196,7 @@ impl SourceSettings {
     /// Feeds the watchers, and writes what the store lacks. `false`: the write must be tried again.
     async fn settle(&mut self) -> Result<bool, Error> {
         let entry = self.store.get(&keys::label_settings(), ReadLevel::Stale).await?;
-        let record = match Record::load(&self.store, &self.vault, ReadLevel::Stale).await {
+        let record = match SettingsRecord::load(&self.store, &self.vault, ReadLevel::Stale).await {
             Ok(record) => record,
             Err(ReadError::Store(error)) => return Err(error),
             // The node reports that as a problem, and may still receive a rotated secret.
@@ -229,7 +229,7 @@ impl SourceSettings {
     }
 
     /// Writes `wanted`, if the key still has the revision `seen` and the record is unchanged. Returns whether it has.
-    async fn write(&self, mut wanted: Stored, seen: Option<Revision>, mut record: Record) -> bool {
+    async fn write(&self, mut wanted: Stored, seen: Option<Revision>, mut record: SettingsRecord) -> bool {
         std::mem::take(&mut wanted.settings).write_to(&mut record.values);
         let Ok(mut txn) = record.to_txn(&self.vault) else { return false };
 

@@ -7,7 +7,7 @@ use roo_discovery::Instance;
 use roo_docker::{LocalTask, OutageCause, Snapshot, State};
 use roo_kv::{NodeId, Store};
 
-use super::change::Change;
+use super::change::RouteWrite;
 use super::desired_rules::{DesiredRules, StoredRules, service_of};
 use super::document::BuiltRules;
 use super::instances::{self, Door};
@@ -53,8 +53,8 @@ impl Local {
         super::change::keep_inherited(&mut changes, super::SOURCE_PREFIX, snapshot, served);
 
         let rules = changes.into_iter().map(|change| match change {
-            Change::Put { key, route, .. } | Change::Keep { key, route, .. } => (key, Some(*route)),
-            Change::Delete { key, .. } => (key, None),
+            RouteWrite::Put { key, route, .. } | RouteWrite::Keep { key, route, .. } => (key, Some(*route)),
+            RouteWrite::Delete { key, .. } => (key, None),
         });
         Some(rules.collect())
     }

@@ -5,7 +5,7 @@ use roo_proxy::RouteTable;
 use roo_route::{Route, ShellWord};
 use tokio::sync::watch;
 
-use super::change::Change;
+use super::change::RouteWrite;
 use super::desired_rules::{self, Conflict, DesiredRules, StoredRules};
 use super::document::BuiltRules;
 use super::{SOURCE_PREFIX, containers, level};
@@ -15,7 +15,7 @@ use crate::features::routes::{Routes, kept};
 /// What to write so that the store says what the labels say.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<RouteWrite>,
     pub(super) conflicts: Vec<Conflict>,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn plan(
             && !desired_rules.keeps(key, service)
         {
             let (key, restricts_access) = ((*key).clone(), route.restricts_access());
-            changes.push(Change::Delete { key, seen: stored.revision, restricts_access });
+            changes.push(RouteWrite::Delete { key, seen: stored.revision, restricts_access });
         }
     }
     let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
@@ -89,14 +89,14 @@ pub(super) fn plan(
                     .lost(),
             ),
             Some(Ok((_, present))) if *present == desired.route => {}
-            _ => changes.push(Change::Put {
+            _ => changes.push(RouteWrite::Put {
                 key,
                 route: desired.route.into(),
                 seen: stored.map(|stored| stored.revision),
             }),
         }
     }
-    changes.sort_by_key(Change::order);
+    changes.sort_by_key(RouteWrite::order);
     Plan { changes, conflicts }
 }
 
@@ -164,7 +164,7 @@ mod tests {
     fn a_new_label_is_written_and_a_lasting_one_is_left_alone() {
         let labels = snapshot(&[("a.example", "http://shop_web:80")]);
         let plan_new = plan(&labels, &Routes::default());
-        assert!(matches!(plan_new.changes.as_slice(), [Change::Put { seen: None, .. }]), "{plan_new:?}");
+        assert!(matches!(plan_new.changes.as_slice(), [RouteWrite::Put { seen: None, .. }]), "{plan_new:?}");
         assert_eq!(plan(&labels, &stored(&[("a.example:https", OURS)])), Plan::default());
     }
 
@@ -175,7 +175,7 @@ mod tests {
         assert!(
             matches!(
                 changes.as_slice(),
-                [Change::Put { seen: Some(Revision(7)), .. }, Change::Delete { seen: Revision(7), .. }]
+                [RouteWrite::Put { seen: Some(Revision(7)), .. }, RouteWrite::Delete { seen: Revision(7), .. }]
             ),
             "{changes:?}"
         );
@@ -252,7 +252,8 @@ mod tests {
                 value: SettingValue::Text("no PEM".to_owned()),
             }];
             let plan = plan(&labels, &Routes::default());
-            let is_open = |change: &&Change| matches!(change, Change::Put { route, .. } if !route.restricts_access());
+            let is_open =
+                |change: &&RouteWrite| matches!(change, RouteWrite::Put { route, .. } if !route.restricts_access());
             (plan.changes.iter().filter(is_open).count(), plan.conflicts.len())
         };
         assert_eq!(refused("client_tls.ca"), (0, 1));
@@ -267,7 +268,7 @@ mod tests {
         let served = stored(&[("a.example:https", OURS), ("b.example:https", OURS)]);
         let changes = plan(&labels, &served).changes;
         assert!(
-            matches!(&changes[..], [Change::Delete { key, .. }] if key.as_str().contains("b.example")),
+            matches!(&changes[..], [RouteWrite::Delete { key, .. }] if key.as_str().contains("b.example")),
             "{changes:?}"
         );
         labels.services[0].unclear = true;
@@ -279,7 +280,7 @@ mod tests {
         assert_eq!((plan_other.changes.len(), plan_other.conflicts.len()), (0, 1), "nor may another one have it");
         labels.services[1].is_gone = true;
         let plan_gone = plan(&labels, &served);
-        assert!(matches!(&plan_gone.changes[..], [Change::Put { .. }]), "it has left its place: {plan_gone:?}");
+        assert!(matches!(&plan_gone.changes[..], [RouteWrite::Put { .. }]), "it has left its place: {plan_gone:?}");
         labels.services.remove(0);
         labels.services[0].name = "other".to_owned();
         assert_eq!(plan(&labels, &served).changes.len(), 2, "they were another service's");

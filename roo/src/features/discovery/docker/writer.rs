@@ -10,7 +10,7 @@ use roo_kv::{Compare, Error, Key, LeaseId, Op, ReadLevel, Store, Watch};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::change::{self, Change};
+use super::change::{self, RouteWrite};
 use super::desired_rules::Conflict;
 use super::destinations::Destinations;
 use super::document::BuiltRules;
@@ -53,7 +53,7 @@ pub(super) struct Writer {
     /// What was compared last.
     seen: Arc<Snapshot>,
     /// What had to be written then, and was not yet.
-    changes: Vec<Change>,
+    changes: Vec<RouteWrite>,
     inputs: PlanInputs,
     built: BuiltRules,
     destinations: Destinations,

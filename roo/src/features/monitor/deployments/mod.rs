@@ -1,7 +1,7 @@
 //! The deployments and rollbacks of Docker services.
 //!
-//! The node that sees a service writes its [`Record`] to the store ([`recorder`]). Each node then notes its routes' traffic at
-//! that moment, so that a comparison can divide the minute of the deployment (`traffic::periods`).
+//! The node that sees a service writes its [`DeploymentHistory`] to the store ([`recorder`]). Each node then notes its routes'
+//! traffic at that moment, so that a comparison can divide the minute of the deployment (`traffic::periods`).
 
 mod findings;
 mod record;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use roo_kv::{Event, Expect, Key, ReadLevel};
 
-use self::record::Record;
+use self::record::DeploymentHistory;
 use super::{Monitor, traffic};
 use crate::context::Context;
 use crate::features::discovery::docker::service_of;
@@ -51,7 +51,7 @@ pub(super) fn services_of_rule(state: &State, rule: &str) -> Vec<String> {
     stored.into_iter().flat_map(services_of).collect()
 }
 
-fn newest_first(records: impl IntoIterator<Item = Record>) -> Vec<Deployment> {
+fn newest_first(records: impl IntoIterator<Item = DeploymentHistory>) -> Vec<Deployment> {
     let oldest = since_epoch().as_secs().saturating_sub(RETENTION);
     let mut deployments: Vec<Deployment> = records.into_iter().flat_map(|record| record.deployments).collect();
     deployments.retain(|deployment| deployment.time >= oldest);
@@ -63,7 +63,7 @@ impl Monitor {
     /// Those of all services, newest first.
     pub(crate) async fn all_deployments(&self) -> Vec<Deployment> {
         let entries = scan_all(&self.store, keys::DEPLOYMENT_PREFIX, ReadLevel::Stale).await.unwrap_or_default();
-        newest_first(entries.iter().filter_map(|(_, entry)| Record::decode(&entry.value)))
+        newest_first(entries.iter().filter_map(|(_, entry)| DeploymentHistory::decode(&entry.value)))
     }
 
     /// Those of the services that these rules lead to, newest first.
@@ -88,13 +88,13 @@ impl Monitor {
     /// The revision at which a service's last deployment was stored, if that deployment is recent.
     pub(super) async fn recent_deployment(&self, service: &str) -> Option<roo_kv::Revision> {
         let entry = self.store.get(&keys::deployments(service).ok()?, ReadLevel::Stale).await.ok()??;
-        let last = Record::decode(&entry.value)?.deployments.pop()?;
+        let last = DeploymentHistory::decode(&entry.value)?.deployments.pop()?;
         (last.time + RECENT_SECONDS >= since_epoch().as_secs()).then_some(entry.mod_revision)
     }
 
-    async fn deployment_record(&self, service: &str) -> Option<Record> {
+    async fn deployment_record(&self, service: &str) -> Option<DeploymentHistory> {
         let entry = self.store.get(&keys::deployments(service).ok()?, ReadLevel::Stale).await.ok()??;
-        Record::decode(&entry.value)
+        DeploymentHistory::decode(&entry.value)
     }
 }
 
@@ -105,7 +105,9 @@ async fn split_traffic(monitor: Arc<Monitor>) {
         // A reset repeats what was written earlier.
         for event in batch.events.iter().filter(|_| !batch.reset) {
             let Event::Put { entry, .. } = event else { continue };
-            let Some(last) = Record::decode(&entry.value).and_then(|mut it| it.deployments.pop()) else { continue };
+            let Some(last) = DeploymentHistory::decode(&entry.value).and_then(|mut it| it.deployments.pop()) else {
+                continue;
+            };
             let time = last.finished.unwrap_or(last.time);
             if since_epoch().as_secs().abs_diff(time) > SPLIT_DELAY_MAX {
                 continue;
@@ -140,7 +142,7 @@ async fn unused_keys(monitor: &Monitor) -> Result<HashSet<(Key, roo_kv::Revision
     let mut records = scan_all(&monitor.store, keys::DEPLOYMENT_PREFIX, ReadLevel::Stale).await?;
     records.retain(|(key, entry)| {
         let service = &key.as_str()[keys::DEPLOYMENT_PREFIX.len()..];
-        !routed.contains(service) && newest_first(Record::decode(&entry.value)).is_empty()
+        !routed.contains(service) && newest_first(DeploymentHistory::decode(&entry.value)).is_empty()
     });
 
     let mut roots = scan_all(&monitor.store, keys::WORKING_ROOT_PREFIX, ReadLevel::Stale).await?;

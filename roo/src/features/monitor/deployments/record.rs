@@ -15,7 +15,7 @@ const ID_CHARS: usize = 12;
 /// It is stored, so new fields need a default.
 #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Record {
+pub(super) struct DeploymentHistory {
     /// When Roo first saw the service.
     pub(super) since: u64,
     /// The current image by source: the swarm, or the node that has the containers.
@@ -44,7 +44,7 @@ pub(super) struct Observation<'a> {
     pub(super) rules: Vec<String>,
 }
 
-impl Record {
+impl DeploymentHistory {
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         serde_json::from_slice(value).ok()
     }
@@ -138,7 +138,7 @@ mod tests {
 
     /// Each step is `SOURCE NAME ID`, with `-` for no ID, and then perhaps `settings` or `rollback`.
     fn deployments(steps: &[&str]) -> Vec<String> {
-        let mut record = Record::default();
+        let mut record = DeploymentHistory::default();
         for step in steps {
             let words: Vec<&str> = step.split(' ').collect();
             let release = Release {

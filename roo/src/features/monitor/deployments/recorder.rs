@@ -1,4 +1,4 @@
-//! Writes the [`Record`] of each service whose release has changed.
+//! Writes the [`DeploymentHistory`] of each service whose release has changed.
 //!
 //! Each node records its own containers. Only the holder of the lock `swarm` records Swarm services, because a manager that lags
 //! behind would report the former image as a rollback.
@@ -13,7 +13,7 @@ use roo_kv::{Expect, PutOptions, ReadLevel, Store};
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::record::{Observation, Record};
+use super::record::{DeploymentHistory, Observation};
 use crate::features::discovery::docker::{LOCK, rule_of};
 use crate::store::clock::since_epoch;
 use crate::store::keys;
@@ -121,7 +121,7 @@ impl Recorder {
     async fn write(&self, service: &Service, release: &Release) -> Result<(), roo_kv::Error> {
         let Ok(key) = keys::deployments(&service.name) else { return Ok(()) };
         let entry = self.store.get(&key, ReadLevel::Linearizable).await?;
-        let stored = entry.as_ref().and_then(|entry| Record::decode(&entry.value)).unwrap_or_default();
+        let stored = entry.as_ref().and_then(|entry| DeploymentHistory::decode(&entry.value)).unwrap_or_default();
 
         let seen = Observation {
             service: &service.name,

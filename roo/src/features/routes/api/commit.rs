@@ -14,7 +14,7 @@ use super::{RoutesApi, route_write};
 use crate::api::condition::{self, Condition};
 use crate::api::{ApiError, Rights};
 use crate::features::routes::change::effect::{self, EntryEffect, Tense};
-use crate::features::routes::change::{self, Change, Plan, checks};
+use crate::features::routes::change::{self, Plan, ProposedChange, checks};
 use crate::features::routes::{State, history, value};
 use crate::model::ErrorDetails;
 use crate::store::{as_seen, keys};
@@ -138,7 +138,7 @@ async fn plan_current(api: &RoutesApi, rights: &Rights, ops: &[Op]) -> Result<(P
     };
     let state = api.routes.state_when(is_current).await.ok_or_else(|| busy("this node is still loading routes"))?;
 
-    let change = Change::of_ops(&api.vault, &state, ops);
+    let change = ProposedChange::of_ops(&api.vault, &state, ops);
     let mut unchanged: Vec<Compare> = change.keys().map(|key| as_seen(&key, state.revision_of(&key))).collect();
     if !unchanged.is_empty() {
         unchanged.push(as_seen(&keys::last_apply(), last_guard));
@@ -147,7 +147,12 @@ async fn plan_current(api: &RoutesApi, rights: &Rights, ops: &[Op]) -> Result<(P
 }
 
 /// The plan against `state`. By itself, that is a dry run, which needs no quorum.
-pub(super) async fn plan(api: &RoutesApi, rights: &Rights, state: State, mut change: Change) -> Result<Plan, ApiError> {
+pub(super) async fn plan(
+    api: &RoutesApi,
+    rights: &Rights,
+    state: State,
+    mut change: ProposedChange,
+) -> Result<Plan, ApiError> {
     for rule in change.routes.keys() {
         let key = keys::rule(rule);
         if state.routes.get(&key).is_some_and(|stored| stored.route().is_none())

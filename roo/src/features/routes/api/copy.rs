@@ -21,7 +21,7 @@ use crate::api::condition::Condition;
 use crate::api::query::flag;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::apply::SOURCE_PREFIX;
-use crate::features::routes::change::{Change, Plan, effect};
+use crate::features::routes::change::{Plan, ProposedChange, effect};
 use crate::features::routes::model::Copied;
 use crate::features::routes::{self, Prepared, value};
 use crate::model::OK;
@@ -72,7 +72,7 @@ pub(super) async fn copy(
         copies.push(copy);
     }
 
-    let mut change = Change::default();
+    let mut change = ProposedChange::default();
     for copy in &copies {
         change.routes.insert(copy.to.clone(), Some(copy.prepared.route.clone()));
         change.routes.extend(query.rename.then(|| (copy.from.clone(), None)));

@@ -18,7 +18,7 @@ use crate::api::condition::Condition;
 use crate::api::entry::{revision_header, written_headers};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights, query};
 use crate::features::routes::apply::diff;
-use crate::features::routes::change::Change;
+use crate::features::routes::change::ProposedChange;
 use crate::features::routes::change::checks::{self, Permissions};
 use crate::features::routes::change::effect::Subject;
 use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
@@ -107,7 +107,8 @@ pub(crate) async fn validate(
     rights.check_write(key.as_str())?;
     let policy = if query?.remove { None } else { Some(checked(&api, &rights, &name, &body).await?) };
 
-    let plan = commit::plan(&api, &rights, api.routes.state(), Change::of_policy(&name, policy.clone())).await?;
+    let plan =
+        commit::plan(&api, &rights, api.routes.state(), ProposedChange::of_policy(&name, policy.clone())).await?;
     let DryRun { weakens, closes, notes: mut warnings, .. } =
         DryRun::of(&plan, &Subject::Policy(name.clone()), &rights);
     warnings.extend(policy.iter().flat_map(|policy| value_warnings(&plan.after, &name, policy)));

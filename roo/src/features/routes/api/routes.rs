@@ -11,7 +11,7 @@ use super::{Shared, commit, history, route_write};
 use crate::api::query::flag;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::apply::diff;
-use crate::features::routes::change::Change;
+use crate::features::routes::change::ProposedChange;
 use crate::features::routes::change::effect::Subject;
 use crate::features::routes::model::{RouteDetails, Validation};
 use crate::features::routes::{Stored, secrets, value};
@@ -86,7 +86,7 @@ pub(crate) async fn validate(
         }
     };
 
-    let plan = commit::plan(&api, &rights, api.routes.state(), Change::of_route(&rule, route.clone())).await?;
+    let plan = commit::plan(&api, &rights, api.routes.state(), ProposedChange::of_route(&rule, route.clone())).await?;
     let DryRun { weakens, closes, loses, notes: mut warnings } =
         DryRun::of(&plan, &Subject::Route(rule.clone()), &rights);
 

@@ -186,7 +186,7 @@ impl Follower {
         loop {
             let entry = store.get(&key, ReadLevel::Linearizable).await?;
             let plain = entry.as_ref().map(|entry| vault.open(&key, &entry.value)).transpose()?;
-            let before: Record = plain.and_then(|plain| serde_json::from_slice(&plain).ok()).unwrap_or_default();
+            let before: AppliedFiles = plain.and_then(|plain| serde_json::from_slice(&plain).ok()).unwrap_or_default();
             let record = before.clone().with(&store.status().node_id.to_string(), own);
             let mut revision = entry.map(|entry| entry.mod_revision);
             if record != before {
@@ -214,14 +214,14 @@ impl Follower {
 /// Digests of files. They cover secrets, so the record is encrypted.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct Record {
+struct AppliedFiles {
     /// The last is the current one.
     files: Vec<String>,
     /// Node IDs, each with the file that it had last.
     nodes: Vec<(String, String)>,
 }
 
-impl Record {
+impl AppliedFiles {
     /// The record after `node` has read the file `own`.
     fn with(mut self, node: &str, own: &str) -> Self {
         let is_new = match self.nodes.iter().find(|(id, _)| id == node) {
@@ -243,7 +243,7 @@ impl Record {
 }
 
 struct Node {
-    /// The revision of the [`Record`] in which its file is the current one.
+    /// The revision of the [`AppliedFiles`] in which its file is the current one.
     record: Revision,
 }
 

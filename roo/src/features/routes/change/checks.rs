@@ -7,7 +7,7 @@ use roo_proxy::MISTAKEN_ALLOW_ADDRESSES;
 use roo_route::policy::NamedPolicy;
 use roo_route::{HostPattern, Route, RuleKey};
 
-use super::{Change, Plan};
+use super::{Plan, ProposedChange};
 use crate::features::routes::prepare::Refusal;
 use crate::features::routes::targets::Target;
 use crate::features::routes::{Invalid, State, Stored, Writer, credentials, value};
@@ -80,7 +80,11 @@ pub(crate) fn policy(
 }
 
 /// The checks that need the routes as they would be served. The error names the written route.
-pub(crate) fn plan(caller: &dyn Permissions, change: &Change, plan: &Plan) -> Result<(), (Box<RuleKey>, Refusal)> {
+pub(crate) fn plan(
+    caller: &dyn Permissions,
+    change: &ProposedChange,
+    plan: &Plan,
+) -> Result<(), (Box<RuleKey>, Refusal)> {
     for (rule, route) in &change.routes {
         if route.is_some() && plan.after.closed(rule) == Some(MISTAKEN_ALLOW_ADDRESSES) {
             let field = Some("allow_addresses".to_owned());

@@ -14,7 +14,7 @@ use roo_route::{Route, RuleKey};
 use serde_json::Value;
 
 use super::effect::{Effect, EntryEffect, Requests, Subject};
-use super::{Change, Plan};
+use super::{Plan, ProposedChange};
 use crate::features::routes::protections::{CDN_CACHE, Loss, Protections, access_part, weakened};
 use crate::features::routes::{State, Stored, value};
 use crate::store::keys;
@@ -22,7 +22,7 @@ use crate::store::keys;
 /// How many written routes with the same destinations are compared with a removed one.
 const MOVE_CANDIDATES_MAX: usize = 8;
 
-pub(super) fn plan(change: &Change, before: State, after: State) -> Plan {
+pub(super) fn plan(change: &ProposedChange, before: State, after: State) -> Plan {
     let tables = Tables { change, before: &before, after: &after };
     let mut losses = tables.removals();
     let mut notes = Vec::new();
@@ -62,7 +62,7 @@ impl Plan {
             return Some(vec![EntryEffect::of_route(from, Effect::Closed(reason.to_owned()))]);
         }
 
-        let tables = Tables { change: &Change::default(), before: &self.before, after: &self.after };
+        let tables = Tables { change: &ProposedChange::default(), before: &self.before, after: &self.after };
         let effects = admissions.into_iter().flat_map(|admission| tables.effects_of(admission));
         Some(effects.collect())
     }
@@ -94,7 +94,7 @@ fn is_numbered(rule: &RuleKey) -> bool {
 }
 
 struct Tables<'a> {
-    change: &'a Change,
+    change: &'a ProposedChange,
     before: &'a State,
     after: &'a State,
 }

@@ -1,6 +1,6 @@
 //! The one planner for every write of routes and named policies.
 //!
-//! `PUT`, `DELETE`, a transaction, a rollback, a copy and an apply each build a [`Change`], and get its [`Plan`]. A dry run is a
+//! `PUT`, `DELETE`, a transaction, a rollback, a copy and an apply each build a [`ProposedChange`], and get its [`Plan`]. A dry run is a
 //! plan that is not written. Planning does no I/O, except that [`checks`] resolves the directories of a scoped token.
 //!
 //! | module | job |
@@ -29,14 +29,14 @@ use crate::store::vault::Vault;
 
 /// The new version of each written route and policy; `None` removes it.
 #[derive(Default)]
-pub(crate) struct Change {
+pub(crate) struct ProposedChange {
     pub(crate) routes: BTreeMap<RuleKey, Option<Route>>,
     pub(crate) policies: BTreeMap<PolicyName, Option<NamedPolicy>>,
     /// The JSON of each replaced route that this node cannot decrypt or parse.
     pub(crate) unreadable: BTreeMap<RuleKey, Value>,
 }
 
-/// What a [`Change`] does.
+/// What a [`ProposedChange`] does.
 pub(crate) struct Plan {
     pub(crate) before: State,
     pub(crate) after: State,
@@ -50,7 +50,7 @@ pub(crate) struct Plan {
     pub(crate) changes_guards: bool,
 }
 
-impl Change {
+impl ProposedChange {
     pub(crate) fn of_route(rule: &RuleKey, route: Option<Route>) -> Self {
         Self { routes: BTreeMap::from([(rule.clone(), route)]), ..Self::default() }
     }

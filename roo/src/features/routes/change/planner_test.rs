@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Change, State};
+use super::{ProposedChange, State};
 
 const ANN: &str = "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
 const LAN: &str = "192.168.1.0/24";
@@ -127,10 +127,10 @@ async fn application() -> String {
     url
 }
 
-fn change_of(entries: &Value, application: &str) -> Change {
+fn change_of(entries: &Value, application: &str) -> ProposedChange {
     let text =
         entries.to_string().replace("\":http", "\"www.HOST:http").replace("HOST", HOST).replace("APP", application);
-    let mut change = Change::default();
+    let mut change = ProposedChange::default();
 
     for (key, document) in serde_json::from_str::<serde_json::Map<String, Value>>(&text).unwrap() {
         let text = Some(document).filter(|document| !document.is_null());

@@ -29,7 +29,7 @@ const PRUNE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The changes of one transaction. It is stored, so new fields need a default.
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct StoredChanges {
     kind: ChangeKind,
     author: Author,
     items: Vec<Item>,
@@ -97,7 +97,7 @@ pub(crate) fn record(store: &Store, kind: ChangeKind, author: Author, mut items:
 
     // The keys of one kind sort by time.
     let name = format!("{}{:017}-{:08x}", prefix(kind), clock::since_epoch().as_micros(), fastrand::u32(..));
-    let value = json!(Record { kind, author, items }).to_string().into();
+    let value = json!(StoredChanges { kind, author, items }).to_string().into();
     Some(Op::Put { key: Key::try_from(name).ok()?, value, lease: None })
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn list(
 ) -> Result<Vec<RecordedChange>, roo_kv::Error> {
     let mut changes = Vec::new();
     for (_, entry) in scan_all(store, keys::CHANGE_PREFIX, ReadLevel::Stale).await?.iter().rev() {
-        let Ok(Record { kind, author, items }) = serde_json::from_slice(&entry.value) else { continue };
+        let Ok(StoredChanges { kind, author, items }) = serde_json::from_slice(&entry.value) else { continue };
         let selected = items.into_iter().filter(|item| rule.is_none_or(|rule| item.affects(kind, state, rule)));
 
         changes.extend(selected.map(|Item { subject, action, fields, .. }| {

@@ -50,7 +50,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_mins(10);
 /// After this time, a search returns only the requests in memory.
 pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(crate) struct Record {
+pub(crate) struct RequestRecord {
     control: Control,
     tasks: Mutex<TaskNames>,
     /// `None` if the record is off. Its existing files can then be searched until they expire.
@@ -65,7 +65,7 @@ pub(crate) struct Record {
     save_error: Mutex<Option<String>>,
 }
 
-impl Record {
+impl RequestRecord {
     pub(crate) fn start(context: &mut Context<'_>, catalog: CatalogCache) -> Arc<Self> {
         let record = Arc::new(Self::new(context, catalog));
         context.spawn(record.clone().expire());

@@ -27,7 +27,7 @@ use super::{Caller, Error, diff, memory};
 use crate::config::machine;
 use crate::features::routes::State;
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
-use crate::features::routes::change::{self, Change, checks};
+use crate::features::routes::change::{self, ProposedChange, checks};
 use crate::features::routes::file::ERRORS_MAX;
 use crate::features::routes::prepare::Refusal;
 
@@ -78,7 +78,7 @@ struct After {
     /// It has only the new policies, because each change of a route rebuilds all rules of an origin.
     state: State,
     policies: Policies,
-    change: Change,
+    change: ProposedChange,
 }
 
 /// The results so far.
@@ -109,7 +109,7 @@ pub(super) fn plan(
     let mut planner = Planner {
         input: Input { set, request, current, caller },
         before: Before { state: state.clone(), policies: policies.clone() },
-        after: After { state, policies, change: Change::default() },
+        after: After { state, policies, change: ProposedChange::default() },
         draft: Draft::default(),
     };
 
