@@ -76,13 +76,13 @@ beside() {
 
 # A rolling upgrade from the previous release, and the refusal of the release before that.
 released() {
-  beside 8d477b72 feature_level::rolling:: && beside 10277ea4 feature_level::skipped_release::
+  beside 2f8da172 feature_level::rolling:: && beside 8d477b72 feature_level::skipped_release::
 }
 
 # The package under systemd and the image on a current Docker, each upgraded from the last release.
 shipped() {
-  local old=$PWD/target/released/8d477b72
-  build_release 8d477b72 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
+  local old=$PWD/target/released/2f8da172
+  build_release 2f8da172 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3,600 MB, and its binary keeps the limits for instructions.
