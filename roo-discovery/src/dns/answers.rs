@@ -4,17 +4,23 @@
 //! the question, so they are written here with a pointer to that.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use hickory_proto::op::{Header, Message};
-use hickory_proto::rr::{DNSClass, RData};
+use hickory_proto::rr::{DNSClass, RData, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
 
 use super::zone::{self, TTL};
+
+/// A random selection of this many records stands for a larger service.
+pub(super) const ANSWERS_MAX: usize = 1000;
 
 /// The question follows the header, and starts with its name.
 const QUESTION_OFFSET: u16 = 12;
 /// The two highest bits mark a name as a pointer to an earlier one (RFC 1035, 4.1.4).
 const POINTER: u16 = 0xc000;
+/// The name of each answer.
+pub(super) const QUESTION_NAME: [u8; 2] = (POINTER | QUESTION_OFFSET).to_be_bytes();
 /// In an answer, the target follows the pointer, the type, class, TTL and length, and the priority, weight and port.
 const SRV_TARGET_OFFSET: usize = 18;
 
@@ -38,7 +44,7 @@ pub(super) fn encode(
     let mut is_complete = true;
     for data in answers {
         let start = bytes.len();
-        bytes.extend((POINTER | QUESTION_OFFSET).to_be_bytes());
+        bytes.extend(QUESTION_NAME);
         // The encoder fails beyond 65535 bytes.
         if append_record(&mut bytes, &data).is_none() || bytes.len() > bytes_max {
             bytes.truncate(start);
@@ -77,16 +83,43 @@ pub(super) fn encode(
 
 /// Appends what follows the name of a record (RFC 1035, 4.1.3).
 fn append_record(bytes: &mut Vec<u8>, data: &RData) -> Option<()> {
-    bytes.extend(u16::from(data.record_type()).to_be_bytes());
-    bytes.extend(u16::from(DNSClass::IN).to_be_bytes());
-    bytes.extend(TTL.to_be_bytes());
+    if let Some(ip) = data.ip_addr() {
+        append_address(bytes, ip);
+        return Some(());
+    }
 
-    let length_offset = bytes.len();
-    bytes.extend([0; 2]);
+    bytes.extend_from_slice(&fixed_fields(data.record_type(), 0));
+    let length_offset = bytes.len() - 2;
     append(bytes, data)?;
     let length = u16::try_from(bytes.len() - length_offset - 2).ok()?;
     bytes[length_offset..][..2].copy_from_slice(&length.to_be_bytes());
     Some(())
+}
+
+/// Appends what follows the name of an A or AAAA record.
+#[inline]
+pub(super) fn append_address(bytes: &mut Vec<u8>, ip: IpAddr) {
+    match ip {
+        IpAddr::V4(ip) => {
+            bytes.extend_from_slice(&fixed_fields(RecordType::A, 4));
+            bytes.extend_from_slice(&ip.octets());
+        }
+        IpAddr::V6(ip) => {
+            bytes.extend_from_slice(&fixed_fields(RecordType::AAAA, 16));
+            bytes.extend_from_slice(&ip.octets());
+        }
+    }
+}
+
+/// A record's type, class and TTL, and the length of its data.
+#[inline]
+fn fixed_fields(kind: RecordType, data_length: u16) -> [u8; 10] {
+    let mut fields = [0; 10];
+    fields[..2].copy_from_slice(&u16::from(kind).to_be_bytes());
+    fields[2..4].copy_from_slice(&u16::from(DNSClass::IN).to_be_bytes());
+    fields[4..8].copy_from_slice(&TTL.to_be_bytes());
+    fields[8..].copy_from_slice(&data_length.to_be_bytes());
+    fields
 }
 
 fn append(bytes: &mut Vec<u8>, part: &impl BinEncodable) -> Option<()> {
@@ -100,8 +133,8 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use hickory_proto::op::{Edns, Query};
+    use hickory_proto::rr::Name;
     use hickory_proto::rr::rdata::SRV;
-    use hickory_proto::rr::{Name, RecordType};
 
     use super::*;
 

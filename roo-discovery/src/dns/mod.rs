@@ -1,7 +1,11 @@
 //! An authoritative DNS server for the zone `roo.`, over UDP and TCP.
 
+mod address_query;
 mod answers;
+mod latest;
 mod response;
+mod shuffle;
+mod transport;
 mod zone;
 
 use std::collections::BTreeSet;
@@ -16,9 +20,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::response::Transport;
+use self::latest::Latest;
+use self::transport::Transport;
 use self::zone::Zone;
-use crate::registry::Registry;
+use crate::registry::{Registry, Snapshot};
 use crate::setup::Setup;
 
 /// A further connection closes the oldest one.
@@ -56,15 +61,29 @@ struct Server {
     unhealthy: watch::Receiver<Arc<BTreeSet<SocketAddr>>>,
 }
 
+/// One task's copy of what queries are answered from, so that a query takes no lock.
+struct View {
+    /// It never becomes false again.
+    is_loaded: bool,
+    snapshot: Latest<Snapshot>,
+    unhealthy: Latest<Arc<BTreeSet<SocketAddr>>>,
+}
+
 impl Server {
+    fn view(&self) -> View {
+        let snapshot = Latest::new(self.registry.changes());
+        View { is_loaded: false, snapshot, unhealthy: Latest::new(self.unhealthy.clone()) }
+    }
+
     async fn serve_udp(&self, socket: UdpSocket) {
+        let mut view = self.view();
         let mut query = vec![0; QUERY_BYTES_MAX];
         loop {
             let Ok((length, client)) = socket.recv_from(&mut query).await else {
                 sleep(ERROR_PAUSE).await;
                 continue;
             };
-            if let Some(response) = self.respond(&query[..length], client.ip(), Transport::Udp) {
+            if let Some(response) = self.respond(&mut view, &query[..length], client.ip(), Transport::Udp) {
                 // The client retries.
                 let _ = socket.send_to(&response, client).await;
             }
@@ -87,30 +106,35 @@ impl Server {
             }
             let server = self.clone();
             connections.push(AbortOnDropHandle::new(tokio::spawn(async move {
-                while let Ok(Ok(())) = timeout(EXCHANGE_TIMEOUT, server.exchange(&mut stream, client.ip())).await {}
+                let mut view = server.view();
+                let client = client.ip();
+                while let Ok(Ok(())) = timeout(EXCHANGE_TIMEOUT, server.exchange(&mut view, &mut stream, client)).await
+                {
+                }
             })));
         }
     }
 
     /// Answers one query. Each message is preceded by its length (RFC 1035, 4.2.2).
-    async fn exchange(&self, stream: &mut TcpStream, client: IpAddr) -> io::Result<()> {
+    async fn exchange(&self, view: &mut View, stream: &mut TcpStream, client: IpAddr) -> io::Result<()> {
         let length = usize::from(stream.read_u16().await?);
         if length > QUERY_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let mut query = vec![0; length];
         stream.read_exact(&mut query).await?;
-        let response = self.respond(&query, client, Transport::Tcp).ok_or(io::ErrorKind::InvalidData)?;
+        let response = self.respond(view, &query, client, Transport::Tcp).ok_or(io::ErrorKind::InvalidData)?;
         let length = u16::try_from(response.len()).map_err(io::Error::other)?;
         stream.write_all(&[&length.to_be_bytes()[..], &response].concat()).await
     }
 
-    fn respond(&self, query: &[u8], client: IpAddr, transport: Transport) -> Option<Vec<u8>> {
-        let is_loaded = self.registry.is_loaded();
-        let snapshot = self.registry.snapshot_for(client);
-        let unhealthy = self.unhealthy.borrow().clone();
-        let checked = self.registry.snapshot();
-        let zone = Zone { snapshot: &snapshot, checked: &checked, unhealthy: &unhealthy, is_loaded };
+    fn respond(&self, view: &mut View, query: &[u8], client: IpAddr, transport: Transport) -> Option<Vec<u8>> {
+        view.is_loaded = view.is_loaded || self.registry.is_loaded();
+        let checked = view.snapshot.get();
+        let translated = self.registry.translate_for(client, checked);
+
+        let snapshot = translated.as_ref().unwrap_or(checked);
+        let zone = Zone { snapshot, checked, unhealthy: view.unhealthy.get(), is_loaded: view.is_loaded };
         response::respond(query, (self.allows)(client), transport, &zone)
     }
 }

@@ -1,38 +1,38 @@
 //! From the bytes of a query to the bytes of its response: response codes, EDNS and truncation.
 
+use std::sync::OnceLock;
+
 use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::BinDecodable;
+use metrics::Counter;
 
-use super::answers;
+use super::address_query::AddressQuery;
+use super::answers::{self, ANSWERS_MAX};
+use super::transport::{Transport, UDP_BYTES_MAX};
 use super::zone::{self, Lookup, Records, Zone};
-
-/// The largest UDP response: it passes any path without fragmentation.
-const UDP_BYTES_MAX: u16 = 1232;
-/// A random selection of this many records stands for a larger service.
-const ANSWERS_MAX: usize = 1000;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transport {
-    Udp,
-    Tcp,
-}
 
 /// The response to `query`, or `None` if it is no query.
 pub(super) fn respond(query: &[u8], is_allowed: bool, transport: Transport, zone: &Zone<'_>) -> Option<Vec<u8>> {
+    if is_allowed && let Some(response) = AddressQuery::parse(query).and_then(|query| query.respond(transport, zone)) {
+        count(ResponseCode::NoError);
+        return Some(response);
+    }
+    respond_to_any(query, is_allowed, transport, zone)
+}
+
+/// As [`respond`], without the fast path.
+pub(super) fn respond_to_any(query: &[u8], is_allowed: bool, transport: Transport, zone: &Zone<'_>) -> Option<Vec<u8>> {
     let header = Header::from_bytes(query).ok().filter(|header| header.metadata.message_type == MessageType::Query)?;
     let mut response = Message::response(header.metadata.id, header.metadata.op_code);
     response.metadata = Metadata::response_from_request(&header.metadata);
     let query = Message::from_vec(query).ok();
-    let bytes_max = usize::from(match (transport, &query) {
-        (Transport::Udp, Some(query)) => query.max_payload().min(UDP_BYTES_MAX),
-        _ => u16::MAX,
-    });
+    let bytes_max = transport.bytes_max(query.as_ref().map_or(0, Message::max_payload));
 
     let answers = query.ok_or(ResponseCode::FormErr).and_then(|query| answer(&query, is_allowed, zone, &mut response));
     let code = *answers.as_ref().err().unwrap_or(&ResponseCode::NoError);
     response.metadata.response_code = code;
-    metrics::counter!("roo_dns_queries_total", "code" => code_name(code)).increment(1);
+    count(code);
 
     match answers {
         Ok(answers) => answers::encode(&response, answers.take(ANSWERS_MAX), bytes_max, transport == Transport::Udp),
@@ -90,14 +90,18 @@ fn answer<'a>(
     Err(code)
 }
 
-fn code_name(code: ResponseCode) -> &'static str {
-    match code {
-        ResponseCode::NoError => "noerror",
-        ResponseCode::NXDomain => "nxdomain",
-        ResponseCode::Refused => "refused",
-        ResponseCode::ServFail => "servfail",
-        _ => "invalid",
-    }
+/// Each counter is looked up once, because that takes a lock.
+fn count(code: ResponseCode) {
+    static COUNTERS: [OnceLock<Counter>; 5] = [const { OnceLock::new() }; 5];
+
+    let (index, name) = match code {
+        ResponseCode::NoError => (0, "noerror"),
+        ResponseCode::NXDomain => (1, "nxdomain"),
+        ResponseCode::Refused => (2, "refused"),
+        ResponseCode::ServFail => (3, "servfail"),
+        _ => (4, "invalid"),
+    };
+    COUNTERS[index].get_or_init(|| metrics::counter!("roo_dns_queries_total", "code" => name)).increment(1);
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use foldhash::HashMap;
 use hickory_proto::rr::rdata::{NS, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
-use crate::registry::{Group, Snapshot};
+use super::shuffle::Shuffle;
+use crate::registry::{Addresses, Group, Snapshot};
 use crate::{Host, Instance};
 
 /// Seconds that a resolver may cache any answer, including a negative one.
@@ -64,20 +64,33 @@ impl Zone<'_> {
 
     fn service(&self, service: &str, kind: RecordType) -> Lookup<'_> {
         let Some(addresses) = self.snapshot.addresses(service) else { return Lookup::NoSuchName };
-        let groups: &[Group] = match kind {
-            RecordType::SRV => &addresses.by_host_and_port,
-            RecordType::A => &addresses.by_ip[..addresses.ipv6_start],
-            RecordType::AAAA => &addresses.by_ip[addresses.ipv6_start..],
-            RecordType::ANY => &addresses.by_ip,
-            _ => &[],
-        };
+        if kind != RecordType::SRV {
+            return Lookup::Found(Box::new(self.healthy_ips(addresses, kind).map(address_data)));
+        }
 
-        let healthy = shuffled(groups).filter_map(|group| group.iter().rfind(|instance| self.is_healthy(instance)));
-        let records = healthy.filter_map(move |instance| match kind {
-            RecordType::SRV => srv_data(instance),
-            _ => ip(instance).map(address_data),
-        });
-        Lookup::Found(Box::new(records))
+        let groups = &addresses.by_host_and_port;
+        let healthy = Shuffle::new(groups.len()).filter_map(move |index| self.healthy_instance(&groups[index]));
+        Lookup::Found(Box::new(healthy.filter_map(srv_data)))
+    }
+
+    /// The addresses that answer a query of this type, in random order.
+    pub(super) fn healthy_ips(&self, addresses: &Addresses, kind: RecordType) -> impl Iterator<Item = IpAddr> {
+        let range = match kind {
+            RecordType::A => 0..addresses.ipv6_start,
+            RecordType::AAAA => addresses.ipv6_start..addresses.ips.len(),
+            RecordType::ANY => 0..addresses.ips.len(),
+            _ => 0..0,
+        };
+        let ips = &addresses.ips[range.clone()];
+        let groups = &addresses.by_ip[range];
+
+        let are_all_healthy = self.unhealthy.is_empty();
+        let is_healthy = move |index: &usize| are_all_healthy || self.healthy_instance(&groups[*index]).is_some();
+        Shuffle::new(ips.len()).filter(is_healthy).map(move |index| ips[index])
+    }
+
+    fn healthy_instance<'g>(&self, group: &'g Group) -> Option<&'g Instance> {
+        group.iter().map(|instance| &**instance).rfind(|instance| self.is_healthy(instance))
     }
 
     fn is_healthy(&self, instance: &Instance) -> bool {
@@ -107,17 +120,6 @@ impl Zone<'_> {
     }
 }
 
-/// The items in random order, at a constant cost for each that is taken: a Fisher-Yates shuffle that stores only its swaps.
-fn shuffled<T>(items: &[T]) -> impl Iterator<Item = &T> {
-    let mut swapped = HashMap::default();
-    (0..items.len()).map(move |next| {
-        let displaced = swapped.remove(&next).unwrap_or(next);
-        let drawn = fastrand::usize(next..items.len());
-        let index = if drawn == next { displaced } else { swapped.insert(drawn, displaced).unwrap_or(drawn) };
-        &items[index]
-    })
-}
-
 /// The record that accompanies a negative answer (RFC 2308).
 pub(super) fn soa() -> Record {
     Record::from_rdata(constant_name("roo."), TTL, soa_data())
@@ -145,13 +147,6 @@ fn srv_data(instance: &Instance) -> Option<RData> {
     };
     let target = Name::from_labels(target.split('.').map(str::as_bytes)).ok()?;
     Some(RData::SRV(SRV::new(1, instance.weight.get(), instance.address.port, target)))
-}
-
-fn ip(instance: &Instance) -> Option<IpAddr> {
-    match instance.address.host {
-        Host::Ip(ip) => Some(ip.to_canonical()),
-        Host::Name(_) => None,
-    }
 }
 
 fn address_data(ip: IpAddr) -> RData {

@@ -10,9 +10,11 @@ use crate::{Address, Host, Instance};
 pub(crate) type Group = Vec<Arc<Instance>>;
 
 pub(crate) struct Addresses {
-    /// One group for each IP address, those of IPv4 first.
+    /// Each IP address once, those of IPv4 first.
+    pub(crate) ips: Vec<IpAddr>,
+    /// One group for each of `ips`.
     pub(crate) by_ip: Vec<Group>,
-    /// The index of the first IPv6 address in `by_ip`.
+    /// The index of the first IPv6 address in `ips`.
     pub(crate) ipv6_start: usize,
     /// One group for each host and port.
     pub(crate) by_host_and_port: Vec<Group>,
@@ -30,6 +32,7 @@ impl Addresses {
         }
 
         Addresses {
+            ips: by_ip.keys().copied().collect(),
             ipv6_start: by_ip.keys().filter(|ip| ip.is_ipv4()).count(),
             by_ip: by_ip.into_values().collect(),
             by_host_and_port: by_host_and_port.into_values().collect(),

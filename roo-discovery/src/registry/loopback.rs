@@ -46,7 +46,13 @@ impl Registry {
     /// All records, as a caller at this address needs them.
     pub fn snapshot_for(&self, caller: IpAddr) -> Snapshot {
         let snapshot = self.snapshot();
-        if self.hides_loopback_from(caller) { snapshot.translated(default_route_address()) } else { snapshot }
+        self.translate_for(caller, &snapshot).unwrap_or(snapshot)
+    }
+
+    /// `snapshot` as a caller at this address needs it, or `None` if that is the same.
+    pub(crate) fn translate_for(&self, caller: IpAddr, snapshot: &Snapshot) -> Option<Snapshot> {
+        let differs = snapshot.has_loopback_hosts() && self.hides_loopback_from(caller);
+        differs.then(|| snapshot.translated(default_route_address()))
     }
 
     /// One record, as a caller at this address needs it.

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-pub(crate) use self::addresses::Group;
+pub(crate) use self::addresses::{Addresses, Group};
 use self::election::Election;
 pub use self::events::Outgoing;
 pub use self::guards::{Held, Subscription};

@@ -54,6 +54,10 @@ impl Snapshot {
         self.hosts.values()
     }
 
+    pub(super) fn has_loopback_hosts(&self) -> bool {
+        !self.on_loopback.is_empty()
+    }
+
     pub(super) fn loopback_hosts(&self) -> impl Iterator<Item = &Arc<HostRecord>> {
         self.on_loopback.iter().filter_map(|name| self.hosts.get(name))
     }
@@ -61,6 +65,10 @@ impl Snapshot {
     /// The address of an instance in this snapshot. For an instance from a host's labels it
     /// [depends on the caller](super::Registry::snapshot_for).
     pub fn address_of(&self, instance: &Instance) -> Address {
+        if self.derived.is_empty() {
+            return instance.address.clone();
+        }
+
         let id = RecordId::Instance(instance.service.clone(), instance.id.clone());
         match self.get(&id) {
             Some(Record::Instance(shown)) if self.is_derived(&id) => shown.address.clone(),
