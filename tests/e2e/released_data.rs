@@ -3,6 +3,7 @@
 mod record;
 
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -47,13 +48,14 @@ macro_rules! versions {
     )*};
 }
 
-versions!(v1, v2, v3, v4, v5, v6, v7, v8, v9, v10);
+versions!(v1, v2, v3, v4, v5, v6, v7, v8, v9, v10, v11);
 
 async fn open_directory(version: &str) -> Result<()> {
     let (context, fixture) = (Context::new(), Fixture::open(version)?);
     fixture.unpack(&context).await?;
     let node = fixture.start(&context).await?;
     ensure!(node.cluster_id().await? == fixture.text("cluster")?, "the cluster ID changed");
+    fixture.check_expiring(&node).await?;
     fixture.check(&node).await
 }
 
@@ -62,7 +64,9 @@ async fn open_without_checkpoint(version: &str) -> Result<()> {
     fixture.unpack(&context).await?;
     std::fs::remove_dir_all(context.path("data/db"))?;
     ensure!(std::fs::read_dir(context.path("data/snapshots"))?.count() > 0, "the fixture has no snapshot");
-    fixture.check(&fixture.start(&context).await?).await
+    let node = fixture.start(&context).await?;
+    fixture.check_expiring(&node).await?;
+    fixture.check(&node).await
 }
 
 async fn restore_backup(version: &str) -> Result<()> {
@@ -102,9 +106,27 @@ impl Fixture {
         let ca_file = context.path("ca.pem");
         std::fs::write(&ca_file, self.text("imported_root")?)?;
         let start = start.args(["--acme-ca-file", &ca_file.to_string_lossy()]);
-        let node = start.args(["--acme-directory", self.text("acme_directory")?]).spawn().await?;
+        let start = start.args(["--acme-directory", self.text("acme_directory")?]);
+
+        let node = self.at_time_of_writing(start)?.spawn().await?;
         node.ready().await?;
         Ok(node)
+    }
+
+    /// From version 11 on: sets the node's clock back, so that nothing in the fixture has expired.
+    fn at_time_of_writing(&self, start: Start) -> Result<Start> {
+        let Some(written) = self.expected["written"].as_i64() else { return Ok(start) };
+        let (start, control) = start.with_shim()?;
+        control.shift_clock(written - unix_seconds()?)?;
+        Ok(start)
+    }
+
+    /// From version 11 on: a deployment, mutes and recorded requests. A restore brings back none of them.
+    async fn check_expiring(&self, node: &Node) -> Result<()> {
+        for (path, expected) in self.expected["expiring"].as_object().into_iter().flatten() {
+            until(path, async || contains(&get(&node.api, path).await?, expected, path)).await?;
+        }
+        Ok(())
     }
 
     async fn check(&self, node: &Node) -> Result<()> {
@@ -128,7 +150,7 @@ impl Fixture {
         Ok(Api { address: node.api.address, token: Some(self.text(token)?.to_owned()) })
     }
 
-    /// From version 10 on. After a restore, the node hands over to apply them, which closes its API's connections.
+    /// From version 10 on.
     async fn check_settings(&self, node: &Node) -> Result<()> {
         let Some(expected) = self.expected.get("settings") else { return Ok(()) };
         until("the settings are stored", async || contains(&stored_settings(node).await?, expected, "settings"))
@@ -204,6 +226,10 @@ async fn check_acme_account(node: &Node) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+fn unix_seconds() -> Result<i64> {
+    Ok(UNIX_EPOCH.elapsed()?.as_secs().try_into()?)
 }
 
 /// The status and the first line of the proxy's response for `host`.

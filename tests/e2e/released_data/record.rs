@@ -8,12 +8,13 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use tokio::process::Command;
 
-use super::{IMPORTED, PROTECTED, get, serve, stored_settings};
+use super::{IMPORTED, PROTECTED, get, serve, stored_settings, unix_seconds};
+use crate::docker::releases::{has_deployments, is_known, run, shop};
 use crate::support::api::Api;
 use crate::support::cli::ok;
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
-use crate::support::docker::{Daemon, State};
+use crate::support::docker::Daemon;
 use crate::support::pebble::Pebble;
 use crate::support::pki::Pki;
 use crate::support::ports::free_address;
@@ -34,7 +35,7 @@ async fn write_fixture() -> Result<()> {
     std::fs::create_dir_all(&out)?;
     let context = Context::new();
     create_internal_ca(&context).await?;
-    write_label_settings(&context).await?;
+    write_from_docker(&context).await?;
 
     let http_port = free_address()?.port();
     let pebble = Pebble::start(&context, http_port, Ipv4Addr::LOCALHOST).await?;
@@ -57,6 +58,7 @@ async fn write_fixture() -> Result<()> {
     write_level_8(&node, "early").await?;
     paths.extend(write_level_9(&node, "early").await?);
     paths.push(write_level_10(&node, "early", "body-timeout=70s").await?);
+    paths.push(write_level_11(&node, "early").await?);
     force_snapshot(&context, &node).await?;
     paths.extend(write_entries(&node, "late").await?);
     hosts.extend(write_applied_set(&context, &node, "late").await?);
@@ -66,10 +68,12 @@ async fn write_fixture() -> Result<()> {
     write_level_8(&node, "late").await?;
     paths.extend(write_level_9(&node, "late").await?);
     paths.push(write_level_10(&node, "late", "notify=http://127.0.0.1:9/a-credential-for-the-fixture").await?);
+    paths.push(write_level_11(&node, "late").await?);
+
     expected["settings"] = stored_settings(&node).await?;
     // The default lock yields to the `ROO_API_LOCKED=false` of the tests.
     expected["is_locked"] = false.into();
-    paths.push("settings/changes".to_owned());
+    paths.extend(["settings/changes", "changes"].map(str::to_owned));
     for host in hosts {
         let (status, line) = serve(&node, &host).await?;
         expected["served"][host] = json!([status, line]);
@@ -82,18 +86,45 @@ async fn write_fixture() -> Result<()> {
     );
     paths.extend([ISSUED, IMPORTED].iter().flat_map(|name| [format!("certs/{name}"), format!("certs/{name}/export")]));
 
-    let exporter = Api { address: node.api.address, token: expected["export_token"].as_str().map(str::to_owned) };
+    expected["responses"] = responses(&node, &paths, expected["export_token"].as_str()).await?;
+    expected["expiring"] = expiring_responses(&node).await?;
+
+    ok(&node, &["backup", &out.join("store.backup").to_string_lossy()]).await?;
+    node.stop().await?;
+    expected["written"] = unix_seconds()?.into();
+    std::fs::write(out.join("expected.json"), format!("{expected:#}\n"))?;
+    pack(&context, &out.join("data.tar.gz")).await
+}
+
+/// The API's responses by path, without their volatile fields.
+async fn responses(node: &Node, paths: &[String], export_token: Option<&str>) -> Result<Value> {
+    let exporter = Api { address: node.api.address, token: export_token.map(str::to_owned) };
     let mut responses = Map::new();
     for path in paths.iter().map(|path| format!("/roo/v1/{path}")) {
         let mut response = get(if path.ends_with("/export") { &exporter } else { &node.api }, &path).await?;
         remove_volatile(&mut response);
         responses.insert(path, response);
     }
-    expected["responses"] = responses.into();
-    std::fs::write(out.join("expected.json"), format!("{expected:#}\n"))?;
-    ok(&node, &["backup", &out.join("store.backup").to_string_lossy()]).await?;
-    node.stop().await?;
-    pack(&context, &out.join("data.tar.gz")).await
+    Ok(responses.into())
+}
+
+/// The API's responses for the deployment, the mutes and the recorded requests, by path.
+async fn expiring_responses(node: &Node) -> Result<Value> {
+    let mut responses = Map::new();
+    for (path, count) in [("/roo/v1/deployments", 1), ("/roo/v1/mutes", 2)] {
+        let response = get(&node.api, path).await?;
+        ensure!(response.as_array().map(Vec::len) == Some(count), "{path}: {response}");
+        responses.insert(path.to_owned(), response);
+    }
+
+    for name in ["early", "late"] {
+        let path = format!("/roo/v1/requests?rule=failing.{name}.test&since=1d");
+        let mut request = get(&node.api, &path).await?["requests"][0].take();
+        // That is the name of the machine that reads the record.
+        request.as_object_mut().context("no request is recorded")?.remove("machine");
+        responses.insert(path, json!({ "requests": [request] }));
+    }
+    Ok(responses.into())
 }
 
 async fn create_internal_ca(context: &Context) -> Result<()> {
@@ -103,13 +134,28 @@ async fn create_internal_ca(context: &Context) -> Result<()> {
     node.stop().await
 }
 
-/// Only a node that reads Docker's labels stores these settings.
-async fn write_label_settings(context: &Context) -> Result<()> {
-    let daemon = Daemon::start(context, "docker", State::default())?;
+/// Writes the label settings and a deployment, which only a node that reads Docker stores.
+async fn write_from_docker(context: &Context) -> Result<()> {
+    let daemon = Daemon::start(context, "docker", shop())?;
     let start = Start::new(context, "data").secret()?.args(daemon.args());
     let mut node = start.args(["--labels-from", "traefik", "--traefik-entrypoints", "none"]).spawn().await?;
     until("the settings are stored", async || {
         ensure!(stored_settings(&node).await?["labels-from"] == "traefik");
+        Ok(())
+    })
+    .await?;
+
+    is_known(&node, "shop").await?;
+    daemon.change(|state| run(state, "shop:2", 2, "completed"));
+    has_deployments(&node, &["shop:1 to shop:2"]).await?;
+
+    // The nodes that open the fixture have no Docker, so it must have no route from labels.
+    daemon.change(|state| {
+        state.services.clear();
+        state.tasks.clear();
+    });
+    until("the route is removed", async || {
+        ensure!(node.api.value("com.roo.host:shop.test:http").await?.is_none());
         Ok(())
     })
     .await?;
@@ -358,6 +404,31 @@ async fn write_level_10(node: &Node, name: &str, setting: &str) -> Result<String
 
     let rule = format!("translated.{name}.test:http");
     node.route(&rule, &json!({ "to": "http://127.0.0.1:9", "translated": true }).to_string()).await?;
+    Ok(format!("kv/com.roo.host:{rule}"))
+}
+
+/// Writes a route with the fields of feature level 11, a policy with a webhook and a mute, and makes a request fail. Returns the
+/// API path that shows the route.
+async fn write_level_11(node: &Node, name: &str) -> Result<String> {
+    let to = "http://127.0.0.1:9";
+    let rule = format!("crawled.{name}.test:http");
+    let route = json!({
+        "to": to,
+        "max_in_flight": 100,
+        "challenge": { "except": ["192.0.2.0/24"] },
+        "files": { "root": "/srv/shop", "htaccess": false },
+        "sticky": { "same_site": "strict" },
+        "auth": { "forward": { "url": to } },
+        "error_pages": { "html": "<h1>{status}</h1>", "login_url": format!("{to}/sign_in?rd={{url}}"), "login_status": 302 },
+    });
+    node.route(&rule, &route.to_string()).await?;
+    ok(node, &["policy", "add", &format!("{name}-team"), "--notify", &format!("{to}/{name}")]).await?;
+
+    let failing = format!("failing.{name}.test");
+    node.route(&format!("{failing}:http"), to).await?;
+    ok(node, &["notify", "mute", &failing, "--for", "2h"]).await?;
+    let (status, _) = serve(node, &failing).await?;
+    ensure!(status >= 500, "{failing}: {status}");
     Ok(format!("kv/com.roo.host:{rule}"))
 }
 
