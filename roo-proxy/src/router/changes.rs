@@ -156,18 +156,11 @@ impl RouteTable {
 
         let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
         routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
-        if routes.share_identity_headers() {
-            self.login_hosts.insert_mut(origin.host.clone(), ());
-        } else {
-            self.login_hosts.remove_mut(&origin.host);
-        }
+        set_member(&mut self.login_hosts, &origin.host, routes.share_identity_headers());
         self.index.update(Listing { host: origin.host.clone(), stream_port: None }, routes.origins().map(Arc::as_ref));
         let may_inherit = routes.origins().any(|rules| rules.depends_on_other_origins());
-        if routes.http.is_protected() || routes.https.is_protected() || may_inherit {
-            self.protected_hosts.insert_mut(origin.host.clone(), ());
-        } else {
-            self.protected_hosts.remove_mut(&origin.host);
-        }
+        let is_protected = routes.http.is_protected() || routes.https.is_protected() || may_inherit;
+        set_member(&mut self.protected_hosts, &origin.host, is_protected);
         let (hosts, name) = self.hosts_mut(&origin.host);
         if routes.is_empty() {
             hosts.remove_mut(name);
@@ -206,6 +199,15 @@ impl RouteTable {
             HostPattern::Exact(name) => (&mut self.exact, name),
             HostPattern::Wildcard(suffix) => (&mut self.wildcard, suffix),
         }
+    }
+}
+
+/// A write copies nodes that other tables share, even if it changes nothing.
+fn set_member(hosts: &mut Shared<HostPattern, ()>, host: &HostPattern, is_member: bool) {
+    match (hosts.contains_key(host), is_member) {
+        (false, true) => hosts.insert_mut(host.clone(), ()),
+        (true, false) => drop(hosts.remove_mut(host)),
+        _ => {}
     }
 }
 

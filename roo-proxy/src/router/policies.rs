@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roo_route::policy::{NamedPolicy, PolicyHosts, PolicyName};
+use roo_route::policy::{Auth, NamedPolicy, PolicyHosts, PolicyName};
 use roo_route::{Access, HostName, HostPattern, Restrictions, Route, RuleKey, Scheme, Transport};
 
 use super::RouteTable;
@@ -64,6 +64,14 @@ impl NamedPolicies {
     /// What a rule restricts without the policies of its host.
     pub(super) fn own_access(&self, rule: &Rule) -> Access {
         self.own_document(rule.key(), rule.written()).map_or_else(|_| rule.written().access(), |own| own.access())
+    }
+
+    /// Whether a rule has `"auth": "none"`, by itself or by a policy that it names. It merges them only if one says so.
+    pub(super) fn is_public(&self, rule: &Rule) -> bool {
+        let own = rule.written().settings();
+        let named = own.policies.iter().filter_map(|name| self.all.get(name)).map(NamedPolicy::settings);
+        let mut logins = named.chain([own]).filter_map(|settings| settings.auth.as_deref());
+        logins.any(Auth::is_none) && self.own_access(rule).is_public()
     }
 
     /// A route with the policies that it names, apart from those of its host. The error is why the route is closed.

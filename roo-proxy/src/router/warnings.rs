@@ -70,7 +70,8 @@ const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.a
                    roo.routes.<name>.auth=none) if it is open on purpose";
 
 fn of_origin(rules: &Rules) -> Vec<RuleFinding> {
-    let excluded = if rules.restricts_access { excluded(rules) } else { BTreeSet::new() };
+    let has_shares = rules.iter().any(|rule| rule.settings().weight.is_some());
+    let excluded = if has_shares && rules.restricts_access { excluded(rules) } else { BTreeSet::new() };
     let finding = |rule: &Rule| {
         let key = rule.key();
         if excluded.contains(&rule.entry.id) {

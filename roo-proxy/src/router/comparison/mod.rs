@@ -285,7 +285,7 @@ impl RouteTable {
 }
 
 fn differs_in_access(old: &Route, new: &Route) -> bool {
-    old.client_tls != new.client_tls || old.access() != new.access()
+    old.client_tls != new.client_tls || old.settings != new.settings && old.access() != new.access()
 }
 
 /// Whether an admitted request gets content: from an upstream, from a file, or as a fixed body.

@@ -123,14 +123,17 @@ fn has_same_role(old: &Route, new: &Route) -> bool {
     let has_same_share = own.weight.map(|weight| weight > 0) == theirs.weight.map(|weight| weight > 0);
 
     // A rule that gains a list no longer inherits that list, which may have been shorter.
-    let [own, theirs] = [old, new].map(Route::access);
-    let inherits_alike = own.fields().eq(theirs.fields())
-        && own.is_public() == theirs.is_public()
+    let inherits_alike = (old.settings == new.settings || restricts_by_same_fields(old, new))
         && *old.no_inherit == *new.no_inherit
         && source_keeps_inheritance(old, new)
         && old.upstreams().next().is_some() == new.upstreams().next().is_some();
 
     is_in_same_place && has_same_share && inherits_alike && super::serves(old) == super::serves(new)
+}
+
+fn restricts_by_same_fields(old: &Route, new: &Route) -> bool {
+    let [own, theirs] = [old, new].map(Route::access);
+    own.fields().eq(theirs.fields()) && own.is_public() == theirs.is_public()
 }
 
 /// A `PUT` drops a route's `source`, and an apply sets it. That loses no inherited protection, with two exceptions: a route

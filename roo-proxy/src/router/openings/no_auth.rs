@@ -43,12 +43,10 @@ impl RouteTable {
 
         let mut pairs = Vec::new();
         for rules in routes.origins() {
-            for (rule, [own, _]) in rules.iter().zip(rules.accesses(&self.policies)) {
-                if own.is_public() && forwards(rule) {
-                    let taken = protected.iter().filter(|other| takes_requests(rules, rule, other));
-                    let nearest = taken.max_by_key(|other| other.key().path.as_str().len());
-                    pairs.extend(nearest.map(|other| (rule, *other)));
-                }
+            for rule in rules.iter().filter(|rule| forwards(rule) && self.policies.is_public(rule)) {
+                let taken = protected.iter().filter(|other| takes_requests(rules, rule, other));
+                let nearest = taken.max_by_key(|other| other.key().path.as_str().len());
+                pairs.extend(nearest.map(|other| (rule, *other)));
             }
         }
         pairs
