@@ -80,7 +80,8 @@ impl RouteTable {
         }
     }
 
-    fn changed_origins(&self, since: TableVersion) -> Vec<&Arc<Rules>> {
+    /// The origins of the [changed hosts](RouteTable::changed_hosts).
+    pub(super) fn changed_origins(&self, since: TableVersion) -> Vec<&Arc<Rules>> {
         match self.changed_hosts(since) {
             Some(hosts) => hosts.into_iter().flat_map(|host| self.origins_of(Some(host))).collect(),
             None => self.origins_of(None).collect(),

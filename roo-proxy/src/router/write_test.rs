@@ -76,6 +76,116 @@ fn a_write_visits_as_many_rules_among_ten_times_the_hosts() {
     }
 }
 
+/// What a node does for one write, after the `earlier` ones. `None` removes the rule.
+fn visits_of_later_write(mut before: RouteTable, earlier: &[(&str, Value)], key: &str, new: Option<&Value>) -> usize {
+    before.change_rules(earlier.iter().map(|(key, document)| rule(key, document)));
+    let (key, route) = new.map_or_else(|| (key.parse().unwrap(), None), |document| rule(key, document));
+    let host = &key.origin.host;
+
+    visits::of(|| {
+        let mut after = before.clone();
+        after.change_rules([(key.clone(), route)]);
+        before.compare(&after, &|_, _| true);
+        after.build_indexes(before.version());
+
+        after.findings(Some(host));
+        after.openings(&[host]);
+        before.openings(&[host]);
+        after.new_second_names_on_other_hosts(&before, &[host], |_| true, OPENINGS_MAX);
+    })
+}
+
+#[test]
+fn a_write_beside_a_protected_path_visits_as_many_rules_among_ten_times_the_hosts() {
+    let password = json!({ "to": "http://up", "auth": { "basic": ["ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="] } });
+    let for_logs = json!({ "to": "http://up", "match": { "regex": "[.]log$" }, "allow_clients": ["10.0.0.0/8"] });
+    let earlier = [
+        ("site1.test:https/admin/", protected()),
+        ("site1.test:https/billing/", protected()),
+        ("*.shop.test:https", open()),
+        ("*.shop.test:https/admin/", protected()),
+        ("a.shop.test:https", open()),
+        ("a.shop.test:https/admin/", protected()),
+    ];
+
+    for (key, new) in [
+        ("site1.test:https/reports/", Some(protected())),
+        ("site1.test:https/reports/", Some(password.clone())),
+        ("site1.test:https/admin/", Some(password)),
+        ("site1.test:https/admin/;logs", Some(for_logs)),
+        ("site1.test:http/reports/", Some(protected())),
+        ("site1.test:https/billing/", None),
+        ("site1.test:https/admin/", None),
+        ("a.shop.test:https/reports/", Some(protected())),
+        ("*.shop.test:https/reports/", Some(protected())),
+    ] {
+        let [among_few, among_many] =
+            [30, 300].map(|count| visits_of_later_write(hosts(count), &earlier, key, new.as_ref()));
+        assert_eq!(among_many, among_few, "{key}: {new:?}");
+    }
+}
+
+#[test]
+fn a_path_that_all_hosts_protect_visits_as_many_rules_among_ten_times_the_hosts() {
+    let [among_few, among_many] = [30, 300].map(|count| {
+        let mut table = hosts(count);
+        table.change_rules((0..count).map(|number| rule(&format!("site{number}.test:https/admin/"), &protected())));
+        visits_of_later_write(table, &[("new.test:https", open())], "new.test:https/admin/", Some(&protected()))
+    });
+    assert_eq!(among_many, among_few);
+}
+
+/// A table without a common past has the search ask each open rule.
+#[test]
+fn a_search_by_classes_finds_what_a_search_of_each_rule_finds() {
+    let paths = ["", "/admin/", "/api/", "/api/admin/", "/admin/;named"];
+    let documents = [
+        open(),
+        open(),
+        protected(),
+        json!({ "to": "http://up/part" }),
+        json!({ "to": "http://up/other", "allow_clients": ["10.0.0.0/8"] }),
+        json!({ "to": ["http://second", "http://up"] }),
+        json!({ "to": "http://second", "standby": "http://up" }),
+        json!({ "to": "http://second", "standby": "http://up", "allow_clients": ["10.0.0.0/8"] }),
+        json!({ "to": "http://up", "rewrite": { "from": "^/api/(.*)$", "to": "/$1" } }),
+        json!({ "to": "http://up", "match": { "regex": "[.]log$" }, "allow_clients": ["10.0.0.0/8"] }),
+    ];
+    let mut random = fastrand::Rng::with_seed(std::env::var("ROO_SEED").map_or(1, |seed| seed.parse().unwrap()));
+    let mut any_rule = |hosts: usize| {
+        let key = format!("site{}.test:https{}", random.usize(..hosts), random.choice(paths).unwrap());
+        let (key, route) = rule(&key, random.choice(&documents).unwrap());
+        (key, route.filter(|_| random.u8(..4) > 0))
+    };
+
+    let initial = Vec::from_iter((0..120).map(|_| any_rule(60)));
+    let mut before = RouteTable::default();
+    before.change_rules(initial.clone());
+    let mut unrelated = RouteTable::default();
+    unrelated.change_rules(initial);
+
+    let mut found = 0;
+    for _ in 0..100 {
+        // The second write is that of another client.
+        let writes = [any_rule(3), any_rule(60)];
+        let hosts = [&writes[0].0.origin.host];
+        let mut after = before.clone();
+        after.change_rules(writes.clone());
+
+        for limit in [3, 100] {
+            let [by_classes, by_rules] = [&before, &unrelated].map(|before| {
+                let shown = |key: &RuleKey| key.origin.host.to_string() != "site10.test";
+                BTreeSet::from_iter(after.new_second_names_on_other_hosts(before, &hosts, shown, limit))
+            });
+            assert_eq!(by_classes, by_rules, "{writes:?}");
+            found += by_rules.len();
+        }
+        unrelated.change_rules(writes);
+        before = after;
+    }
+    assert!(found > 0);
+}
+
 #[test]
 fn a_policy_visits_only_the_hosts_that_it_is_for() {
     let visits_of_policy = |count: usize, document: &Value| {
@@ -115,6 +225,35 @@ fn a_policy_visits_only_the_hosts_that_it_is_for() {
         assert_eq!(among_few.1, expected, "{document}");
         assert_eq!(visits_of_policy(300, &document), among_few, "{document}");
     }
+}
+
+#[test]
+fn a_changed_policy_builds_and_copies_no_index_that_stays_the_same() {
+    let name = "office".parse().unwrap();
+    let policy = |clients: &str| NamedPolicy::parse(json!({ "allow_clients": [clients] }).to_string().as_bytes());
+    let mut before = hosts(3);
+    before.set_policy(&name, policy("10.0.0.0/8").unwrap());
+    before.change_rules([rule("a.test:https", &json!({ "to": "http://up", "policies": "office" }))]);
+
+    let mut after = before.clone();
+    after.set_policy(&name, policy("10.1.0.0/16").unwrap());
+    after.findings(None);
+    assert!(!after.rules_of(&"a.test:https".parse().unwrap()).unwrap().has_index());
+    assert!(after.protected_hosts.ptr_eq(&before.protected_hosts));
+    assert!(after.backends.shares_protected_with(&before.backends));
+}
+
+#[test]
+fn a_rule_is_public_by_a_policy_that_it_names() {
+    let mut table = RouteTable::default();
+    table.set_policy(&"public".parse().unwrap(), NamedPolicy::parse(br#"{"auth": "none"}"#).unwrap());
+    table.change_rules([
+        rule("a.test:https", &protected()),
+        rule("a.test:https/hook/", &json!({ "to": "http://up", "policies": "public" })),
+    ]);
+
+    let found = table.openings(&[&"a.test".parse().unwrap()]);
+    assert!(found.iter().any(|finding| finding.problem.contains("is public, and takes requests")), "{found:?}");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::parser;
 use crate::view::{View, text_view, view};
 
 /// Conditions that must all hold. Paths are whole request paths, without the query.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Match {
     /// The path is this one.
     pub exact: Option<String>,
@@ -37,7 +37,7 @@ pub struct Match {
 }
 
 /// A condition on a header or a query parameter. If it is repeated, one matching value is enough.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ValueMatch {
     /// It has this value.
     Exact(String),

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use regex::bytes::{Regex, RegexBuilder};
@@ -181,6 +182,12 @@ impl PartialEq for Pattern {
 }
 
 impl Eq for Pattern {}
+
+impl Hash for Pattern {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
+    }
+}
 
 /// Checks that each `$1` or `${name}` in the value of `input` is a group of `pattern`. An unknown one would be empty.
 pub(super) fn check_groups(input: &Input<'_>, pattern: &Pattern) -> Result<()> {

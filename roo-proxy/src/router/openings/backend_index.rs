@@ -5,6 +5,7 @@ use std::hash::Hash;
 use roo_route::{Backend, BackendId, Destination, PathPrefix, RuleKey, RuleName, Scheme};
 use rpds::RedBlackTreeSetSync;
 
+use super::open_class::{Counterparts, OpenClass};
 use crate::map::{Shared, shared};
 use crate::router::conditions::client_lists;
 use crate::router::rules::{Rule, Rules};
@@ -12,10 +13,13 @@ use crate::router::warnings::forwards;
 
 type Keys = RedBlackTreeSetSync<RuleKey>;
 
+/// Rules by their backends, and then by their classes.
+type ByBackend<C> = Shared<BackendId, Shared<C, Keys>>;
+
 #[derive(Clone)]
 pub(in crate::router) struct BackendIndex {
-    open: Shared<BackendId, Keys>,
-    protected: Shared<BackendId, Shared<Class, Keys>>,
+    open: ByBackend<OpenClass>,
+    protected: ByBackend<Class>,
 }
 
 /// Equal for protected rules that differ only in their hosts.
@@ -35,33 +39,41 @@ impl BackendIndex {
 
     /// Call it for each change of an origin.
     pub(in crate::router) fn replace(&mut self, before: Option<&Rules>, after: Option<&Rules>) {
-        for rule in only_in(before, after) {
-            self.set(rule, false);
+        protected_only_in(before, after).for_each(|rule| self.set_protected(rule, false));
+        protected_only_in(after, before).for_each(|rule| self.set_protected(rule, true));
+
+        // A new counterpart changes the class of each open rule of its origin.
+        let old = counterparts_of_open_rules(before);
+        let new = counterparts_of_open_rules(after);
+        if let Some(counterparts) = old {
+            only_in(before, after.filter(|_| old == new)).for_each(|rule| self.set_open(rule, counterparts, false));
         }
-        for rule in only_in(after, before) {
-            self.set(rule, true);
+        if let Some(counterparts) = new {
+            only_in(after, before.filter(|_| old == new)).for_each(|rule| self.set_open(rule, counterparts, true));
         }
     }
 
-    pub(super) fn set(&mut self, rule: &Rule, is_present: bool) {
-        for backend in backends(rule).map(Backend::id) {
-            if is_open(rule) {
-                set_key(&mut self.open, backend, rule.key(), is_present);
-            } else if rule.entry.route.is_private() {
-                let mut classes = self.protected.get(&backend).cloned().unwrap_or_else(shared);
-                set_key(&mut classes, Class::of(rule), rule.key(), is_present);
-                if classes.is_empty() {
-                    self.protected.remove_mut(&backend);
-                } else {
-                    self.protected.insert_mut(backend, classes);
-                }
-            }
+    pub(super) fn set_protected(&mut self, rule: &Rule, is_present: bool) {
+        set_rule(&mut self.protected, &Class::of(rule), rule, is_present);
+    }
+
+    fn set_open(&mut self, rule: &Rule, counterparts: Counterparts, is_present: bool) {
+        if is_open(rule) {
+            set_rule(&mut self.open, &OpenClass::of(rule, counterparts), rule, is_present);
         }
     }
 
-    /// The open rules of each application that `other` has a protected rule for.
-    pub(super) fn open_beside<'a>(&'a self, other: &'a BackendIndex) -> impl Iterator<Item = &'a Keys> {
-        other.protected.keys().filter_map(|backend| self.open.get(backend))
+    /// The classes of open rules, for each backend that `other` has a protected rule for.
+    pub(super) fn open_beside<'a>(
+        &'a self,
+        other: &'a BackendIndex,
+    ) -> impl Iterator<Item = (&'a BackendId, impl Iterator<Item = &'a Keys>)> {
+        other.protected.keys().filter_map(|backend| Some((backend, self.open.get(backend)?.values())))
+    }
+
+    #[cfg(test)]
+    pub(in crate::router) fn shares_protected_with(&self, other: &BackendIndex) -> bool {
+        self.protected.ptr_eq(&other.protected)
     }
 
     /// Sorted, so that a finding always names the same rule.
@@ -104,6 +116,36 @@ pub(in crate::router) fn only_in<'a>(
     rules.into_iter().flat_map(|rules| rules.iter()).filter(move |rule| {
         other.and_then(|other| other.get(rule.key())).is_none_or(|same| same.entry.id != rule.entry.id)
     })
+}
+
+/// The private rules that `other` lacks, or has in another place of the index.
+fn protected_only_in<'a>(rules: Option<&'a Rules>, other: Option<&'a Rules>) -> impl Iterator<Item = &'a Rule> {
+    let is_in_same_place = |own: &Rule, theirs: &Rule| {
+        theirs.entry.route.is_private()
+            && own.entry.route.upstreams().eq(theirs.entry.route.upstreams())
+            && backends(own).eq(backends(theirs))
+    };
+    let private = only_in(rules, other).filter(|rule| rule.entry.route.is_private());
+    private.filter(move |own| {
+        other.and_then(|other| other.get(own.key())).is_none_or(|theirs| !is_in_same_place(own, theirs))
+    })
+}
+
+/// `None` if the origin has no open rule.
+fn counterparts_of_open_rules(rules: Option<&Rules>) -> Option<Counterparts> {
+    rules.filter(|rules| rules.iter().any(is_open)).map(Counterparts::of)
+}
+
+fn set_rule<C: Clone + Eq + Hash>(index: &mut ByBackend<C>, class: &C, rule: &Rule, is_present: bool) {
+    for backend in backends(rule).map(Backend::id) {
+        let mut classes = index.get(&backend).cloned().unwrap_or_else(shared);
+        set_key(&mut classes, class.clone(), rule.key(), is_present);
+        if classes.is_empty() {
+            index.remove_mut(&backend);
+        } else {
+            index.insert_mut(backend, classes);
+        }
+    }
 }
 
 fn set_key<K: Eq + Hash>(sets: &mut Shared<K, Keys>, name: K, key: &RuleKey, is_present: bool) {

@@ -4,6 +4,7 @@
 
 mod backend_index;
 mod no_auth;
+mod open_class;
 mod second_names;
 
 use roo_route::{HostName, HostPattern};

@@ -1,8 +1,8 @@
 //! Open rules that lead to the application of a protected rule, under another name, port or scheme.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use roo_route::{Backend, HostPattern, RuleKey, Scheme};
+use roo_route::{Backend, BackendId, HostPattern, RuleKey, Scheme};
 
 use super::backend_index::{BackendIndex, backends, forwards_openly, is_open};
 use super::opening;
@@ -24,7 +24,8 @@ impl RouteTable {
     /// Those that `before` lacks, whose protected rule belongs to `hosts`, and whose open rule does not. Both rules must be
     /// `shown`.
     ///
-    /// Thousands of open hosts may share one application. So it returns only the first `limit` for each backend.
+    /// Thousands of open hosts may share one application. So it returns only the first `limit` for each backend, and it
+    /// leaves a [class](super::open_class) of open rules at the first one without a finding.
     pub(crate) fn new_second_names_on_other_hosts(
         &self,
         before: &RouteTable,
@@ -40,21 +41,39 @@ impl RouteTable {
         let former_index = before.private_index(hosts);
         let mut protected = ProtectedRules::new(self, &index);
         let mut formerly_protected = ProtectedRules::new(before, &former_index);
+        let mut new_second_name = |key: &RuleKey| {
+            let open = self.http_rule(key)?;
+            let bypassed = protected.bypassed_by(open).filter(|rule| shown(rule.key()))?;
+            let formerly_open = before.http_rule(key).filter(|rule| is_open(rule));
+            let known = formerly_open.and_then(|rule| formerly_protected.bypassed_by(rule));
+            (known.map(Rule::key) != Some(bypassed.key())).then(|| second_name(open, bypassed))
+        };
+
         let written: HashSet<&HostPattern> = hosts.iter().copied().collect();
+        let is_listed = |key: &&RuleKey| !written.contains(&key.origin.host) && shown(key);
+        let changed_by_backend = self.changed_open_rules(before);
 
         let mut findings = Vec::new();
-        for keys in self.backends.open_beside(&index) {
-            let others = keys.iter().filter(|key| !written.contains(&key.origin.host) && shown(key));
-            let new = others.filter_map(|key| {
-                let open = self.http_rule(key)?;
-                let bypassed = protected.bypassed_by(open).filter(|rule| shown(rule.key()))?;
-                let formerly_open = before.http_rule(key).filter(|rule| is_open(rule));
-                let known = formerly_open.and_then(|rule| formerly_protected.bypassed_by(rule));
-                (known.map(Rule::key) != Some(bypassed.key())).then(|| second_name(open, bypassed))
-            });
-            findings.extend(new.take(limit));
+        for (backend, classes) in self.backends.open_beside(&index) {
+            // A changed rule may have had another class in `before`, so it stands only for itself.
+            let changed = changed_by_backend.get(backend).unwrap_or(const { &BTreeSet::new() });
+            let classes = classes.map(|keys| keys.iter().filter(|key| !changed.contains(key)).filter(is_listed));
+            let singles = changed.iter().copied().filter(is_listed);
+            findings.extend(first_findings(classes, singles, limit, &mut new_second_name));
         }
         findings
+    }
+
+    /// The open rules of the hosts that may differ in `before`.
+    fn changed_open_rules(&self, before: &RouteTable) -> HashMap<BackendId, BTreeSet<&RuleKey>> {
+        let rules = self.changed_origins(before.version()).into_iter().flat_map(|rules| rules.iter());
+        let mut by_backend = HashMap::<_, BTreeSet<_>>::new();
+        for rule in rules.filter(|rule| rule.key().transport.is_none() && is_open(rule)) {
+            for backend in backends(rule) {
+                by_backend.entry(backend.id()).or_default().insert(rule.key());
+            }
+        }
+        by_backend
     }
 
     /// Whether the rules of other hosts have the same openings towards `hosts` in both tables.
@@ -82,12 +101,13 @@ impl RouteTable {
     fn private_index(&self, hosts: &[&HostPattern]) -> BackendIndex {
         let mut index = BackendIndex::new();
         for rule in self.private_rules(hosts) {
-            index.set(rule, true);
+            index.set_protected(rule, true);
         }
         index
     }
 
-    /// Whether `open` serves what `protected` protects.
+    /// Whether `open` serves what `protected` protects. Its [class](super::open_class) must cover all that this reads of `open`
+    /// and of its origin.
     fn bypasses(&self, open: &Rule, protected: &Rule) -> bool {
         if is_for_inheritance(open, protected) || !open.shares_application_with(protected) {
             return false;
@@ -136,6 +156,28 @@ impl<'a> ProtectedRules<'a> {
             of_other_origins(rules, open).find(|other| table.bypasses(open, other))
         })
     }
+}
+
+/// The first `limit` findings, in the order of the keys. Each class is sorted, and all its rules have a finding or none has.
+fn first_findings<'a>(
+    classes: impl Iterator<Item = impl Iterator<Item = &'a RuleKey>>,
+    singles: impl Iterator<Item = &'a RuleKey>,
+    limit: usize,
+    mut finding_of: impl FnMut(&RuleKey) -> Option<RuleFinding>,
+) -> Vec<RuleFinding> {
+    // The next key of each class, with the rest of that class.
+    let mut queue = BTreeMap::from_iter(classes.filter_map(|mut keys| Some((keys.next()?, Some(keys)))));
+    queue.extend(singles.map(|key| (key, None)));
+
+    let mut findings = Vec::new();
+    while findings.len() < limit
+        && let Some((key, rest)) = queue.pop_first()
+    {
+        let Some(finding) = finding_of(key) else { continue };
+        findings.push(finding);
+        queue.extend(rest.and_then(|mut keys| Some((keys.next()?, Some(keys)))));
+    }
+    findings
 }
 
 fn second_name(open: &Rule, protected: &Rule) -> RuleFinding {
