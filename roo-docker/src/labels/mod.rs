@@ -25,6 +25,7 @@ mod ports;
 mod private_key;
 mod reader;
 pub(crate) mod routers;
+mod row_index;
 pub(crate) mod scale;
 mod service_port;
 mod settings;

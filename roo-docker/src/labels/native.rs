@@ -4,6 +4,9 @@
 //! `roo.<setting>` speaks of the service's first route, `roo.routes.<name>.<setting>` of further ones. Routes share
 //! nothing but the service.
 
+use std::sync::LazyLock;
+
+use super::row_index::RowIndex;
 use super::table::{Row, row};
 use super::{metrics, scale, settings, stream};
 
@@ -67,16 +70,20 @@ pub(super) fn rows() -> impl Iterator<Item = &'static Row> {
 
 /// Whether this is a native label.
 pub(super) fn is_known(label: &str) -> bool {
+    static ALL: LazyLock<RowIndex> = LazyLock::new(|| RowIndex::of(rows()));
     match split(label) {
         Some((_, rest)) => is_of_a_route(&rest),
-        None => rows().any(|row| row.stands_for(label)),
+        None => ALL.find(label).is_some(),
     }
 }
 
 /// Whether each route may have this label, as the first one has it.
 pub(crate) fn is_of_a_route(name: &str) -> bool {
-    let of_http = BASIC.iter().chain(settings::of("http").map(|setting| &setting.row));
-    of_http.chain(stream::rows()).any(|row| row.stands_for(name))
+    static OF_A_ROUTE: LazyLock<RowIndex> = LazyLock::new(|| {
+        let of_http = BASIC.iter().chain(settings::of("http").map(|setting| &setting.row));
+        RowIndex::of(of_http.chain(stream::rows()))
+    });
+    OF_A_ROUTE.find(name).is_some()
 }
 
 /// The label as the first route has it: `roo.port` for `roo.routes.admin.port`.

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::label_set::Sheet;
 use super::native::Group;
+use super::row_index::RowIndex;
 use super::table::{Row, row};
 use super::{Fault, destination, guards};
 use crate::parse_bool;
@@ -54,7 +55,8 @@ pub(super) fn of(transport: &str) -> impl Iterator<Item = &'static FieldLabel> {
 
 /// The field that a label of the first route sets.
 pub(super) fn field_of(label: &str) -> Option<&'static Field> {
-    LABELS.iter().find(|known| known.row.stands_for(label)).map(|known| known.field)
+    static INDEX: LazyLock<RowIndex> = LazyLock::new(|| RowIndex::of(LABELS.iter().map(|known| &known.row)));
+    INDEX.find(label).map(|place| LABELS[place].field)
 }
 
 /// The valid settings of a route, and whether all are valid.
