@@ -41,7 +41,8 @@ pub(crate) fn read_changed_labels(
     (services, problems)
 }
 
-fn reading(description: &Description, readings: &mut Readings) -> Reading {
+/// What the labels of one service say by themselves.
+pub(crate) fn reading(description: &Description, readings: &mut Readings) -> Reading {
     let Description { name, service_labels, container_labels, ports, .. } = description;
     let is_current = |known: &KnownReading| {
         known.service_labels == *service_labels && known.container_labels == *container_labels && known.ports == *ports

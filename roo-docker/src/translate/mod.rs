@@ -83,8 +83,20 @@ impl Translation {
     }
 }
 
+/// What the `roo.*` labels of each service said in the last pass.
+#[derive(Default)]
+pub(crate) struct LabelCache {
+    /// Without the translated labels.
+    own: Readings,
+    complete: Readings,
+}
+
 /// Adds to each service the `roo.*` labels that its other labels amount to. Its own `roo.*` labels win.
 pub fn translate(descriptions: &mut [Description], sources: &LabelSources) -> Translation {
+    translate_reusing(descriptions, sources, &mut Readings::default())
+}
+
+fn translate_reusing(descriptions: &mut [Description], sources: &LabelSources, own: &mut Readings) -> Translation {
     let mut translation = Translation::default();
     let mut drafts = Drafts::new();
     if sources.traefik {
@@ -99,10 +111,12 @@ pub fn translate(descriptions: &mut [Description], sources: &LabelSources) -> Tr
     for description in descriptions.iter_mut().filter(|description| limits::exceeded(description).is_none()) {
         let draft = drafts.remove(&description.name).unwrap_or_default();
         if !draft.routes.is_empty() {
-            let added = overlay::apply(description, draft, &mut translation.problems);
+            let added = overlay::apply(description, draft, own, &mut translation.problems);
             translation.labels.insert(description.name.clone(), added);
         }
     }
+    own.end_pass();
+
     translation.problems.sort();
     translation.problems.dedup();
     translation
@@ -110,18 +124,18 @@ pub fn translate(descriptions: &mut [Description], sources: &LabelSources) -> Tr
 
 /// [`translate`], then [`crate::read_labels`]. Routes that wait for the user's [`Consent`] are closed.
 pub(crate) fn read_labels(descriptions: Vec<Description>, sources: &LabelSources) -> (Vec<Service>, Vec<Problem>) {
-    read_changed_labels(descriptions, sources, &mut Readings::default())
+    read_changed_labels(descriptions, sources, &mut LabelCache::default())
 }
 
-/// As [`read_labels`], but it parses only the `roo.*` labels that differ from those in `readings`. Traefik's labels are all
+/// As [`read_labels`], but it parses only the `roo.*` labels that differ from those in `cache`. Traefik's labels are all
 /// translated again, since a router may use the middlewares of any service.
 pub(crate) fn read_changed_labels(
     mut descriptions: Vec<Description>,
     sources: &LabelSources,
-    readings: &mut Readings,
+    cache: &mut LabelCache,
 ) -> (Vec<Service>, Vec<Problem>) {
-    let translation = translate(&mut descriptions, sources);
-    let (mut services, mut problems) = conflicts::read_changed_labels(descriptions, readings);
+    let translation = translate_reusing(&mut descriptions, sources, &mut cache.own);
+    let (mut services, mut problems) = conflicts::read_changed_labels(descriptions, &mut cache.complete);
     inheritance::mark_translated(&mut services, &translation);
     sources.consent.enforce(&mut services, &translation, &mut problems);
 

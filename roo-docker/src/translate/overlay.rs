@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Draft, DraftRoute, Fields, Protocol, problem};
+use crate::labels::conflicts::{self, Readings};
 use crate::labels::description::Description;
 use crate::labels::stream::{self, HTTP_ALLOW_LIST};
 use crate::labels::{self, limits, native};
@@ -12,8 +13,13 @@ use crate::snapshot::{LabelRoute, Problem, Severity};
 ///
 /// The service's own route replaces a translated one of the same name or rule. Its settings for a route without a host move
 /// into the translated routes: those of `roo.routes.<router>.` into that router's, and those of `roo.` into all of their protocol.
-pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<Problem>) -> BTreeMap<String, String> {
-    let own = read(service);
+pub(super) fn apply(
+    service: &mut Description,
+    draft: Draft,
+    readings: &mut Readings,
+    problems: &mut Vec<Problem>,
+) -> BTreeMap<String, String> {
+    let own = conflicts::reading(service, readings);
     let has_allow_list = value(service, HTTP_ALLOW_LIST).is_some();
     let own_rules: BTreeSet<String> = own.routes.iter().chain(&own.faulty).map(LabelRoute::rule).collect();
 
@@ -65,15 +71,12 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
 
     // Once the allow list has moved into the translated routes, reading the labels cannot warn about it.
     if has_allow_list && value(service, HTTP_ALLOW_LIST).is_none() {
-        let routes = read(service).routes;
+        let routes =
+            labels::read(&service.name, &service.service_labels, &service.container_labels, &service.ports).routes;
         problems
             .extend(stream::open_ports(&routes).map(|fault| fault.problem(&service.name, HTTP_ALLOW_LIST.to_owned())));
     }
     added
-}
-
-fn read(service: &Description) -> labels::Reading {
-    labels::read(&service.name, &service.service_labels, &service.container_labels, &service.ports)
 }
 
 fn prefix(route: &str) -> String {

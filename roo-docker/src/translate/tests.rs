@@ -432,3 +432,30 @@ fn a_router_without_entry_points_is_on_every_port_with_that_ports_middlewares() 
     let found: Vec<_> = services[0].routes.iter().map(|route| (route.port, has_policy(route))).collect();
     assert_eq!(found, [(None, false), (Some(8443), true)]);
 }
+
+#[test]
+fn only_the_services_whose_translation_has_changed_are_parsed_again() {
+    let site = |number: usize| {
+        let rule = format!("r.site{number}.rule=Host(`site{number}.example`)");
+        let middlewares = format!("r.site{number}.middlewares={}", if number < 5 { "office" } else { "" });
+        service(&format!("site{number}"), &[&rule, &middlewares])
+    };
+    let office = |clients: &str| service("office", &[&format!("m.office.ipallowlist.sourcerange={clients}")]);
+    let sources: LabelSources = "traefik".parse().unwrap();
+    let mut cache = LabelCache::default();
+    let mut parsed_so_far = |all: &[Description]| {
+        let fresh = super::read_labels(all.to_vec(), &sources);
+        assert_eq!(read_changed_labels(all.to_vec(), &sources, &mut cache), fresh);
+        [cache.own.misses(), cache.complete.misses()]
+    };
+
+    let mut all = Vec::from_iter((0..50).map(site).chain([office("10.0.0.0/8")]));
+    assert_eq!(parsed_so_far(&all), [50, 51]);
+    assert_eq!(parsed_so_far(&all), [50, 51]);
+
+    all[7].service_labels.insert("roo.host".to_owned(), "site7.example".to_owned());
+    assert_eq!(parsed_so_far(&all), [51, 52]);
+
+    all[50] = office("10.1.0.0/16");
+    assert_eq!(parsed_so_far(&all), [51, 58], "the middleware's service, and the five that use it");
+}

@@ -31,10 +31,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::engine::updates::UpdateStatus;
 use crate::engine::{Engine, EngineError, ListedServices};
-use crate::labels::conflicts::Readings;
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, OutageCause, Problem, Service, Snapshot, State};
-use crate::translate;
+use crate::translate::{self, LabelCache};
 use crate::watch::changed_services::ChangedServices;
 use crate::watch::config::Config;
 use crate::watch::deployments::{Deployments, Tracker};
@@ -75,7 +74,7 @@ pub fn watch(config: Config, shutdown: CancellationToken) -> Watcher {
         told_images,
         also,
         listed: ListedServices::default(),
-        readings: Readings::default(),
+        label_cache: LabelCache::default(),
         seen: Seen::default(),
         tasks: Tasks::default(),
         outages: Outages::default(),
@@ -162,7 +161,7 @@ struct Pilot {
     also: watch::Receiver<BTreeSet<String>>,
     /// As the engine has listed them. An event replaces only its own service here.
     listed: ListedServices,
-    readings: Readings,
+    label_cache: LabelCache,
     seen: Seen,
     tasks: Tasks,
     outages: Outages,
@@ -332,7 +331,7 @@ impl Pilot {
         let updating =
             descriptions.iter().filter(|service| service.updating).map(|service| service.id.clone()).collect();
         let off = descriptions.iter().filter(|service| service.is_off).map(|service| service.id.clone()).collect();
-        let (mut services, problems) = translate::read_changed_labels(descriptions, &sources, &mut self.readings);
+        let (mut services, problems) = translate::read_changed_labels(descriptions, &sources, &mut self.label_cache);
         services.iter_mut().for_each(|service| service.set_next_images(&next_images));
         self.seen = Seen { services, problems, updating, statuses, off, images, at: Some(unix_ms()) };
         self.sync_tasks(engine, are_only_labels_new).await

@@ -1,6 +1,6 @@
 //! Traefik's labels, grouped into routers, services and middlewares. Names and options are case-insensitive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::Protocol;
 use super::budget::{self, Budget};
@@ -182,11 +182,25 @@ impl<'a> Declared<'a> {
 }
 
 /// The declarations of all Docker services.
-pub(super) struct All<'a>(pub(super) Vec<Declared<'a>>);
+pub(super) struct All<'a> {
+    pub(super) declared: Vec<Declared<'a>>,
+    /// The places of those that define a middleware or an HTTP service, by its name.
+    by_name: BTreeMap<String, BTreeSet<usize>>,
+}
 
 impl<'a> All<'a> {
+    pub(super) fn new(declared: Vec<Declared<'a>>) -> Self {
+        let mut by_name = BTreeMap::<String, BTreeSet<usize>>::new();
+        for (place, one) in declared.iter().enumerate() {
+            for name in one.middlewares.keys().chain(one.tcp_middlewares.keys()).chain(one.services.keys()) {
+                by_name.entry(name.clone()).or_default().insert(place);
+            }
+        }
+        Self { declared, by_name }
+    }
+
     pub(super) fn is_file(&self) -> bool {
-        self.0.first().is_some_and(|declared| declared.is_file)
+        self.declared.first().is_some_and(|declared| declared.is_file)
     }
 
     /// Splits `name@provider`. The provider is `None` for the one that these declarations are of.
@@ -199,17 +213,16 @@ impl<'a> All<'a> {
         }
     }
 
-    /// The definitions of a name. Services without `traefik.enable` count only if no enabled one has it.
+    /// The definitions of a middleware or an HTTP service. Services without `traefik.enable` count only if no enabled one has it.
     pub(super) fn find<'s>(
         &'s self,
-        get: impl Fn(&'s Declared<'a>) -> Option<&'s Options<'a>>,
+        name: &str,
+        section: impl Fn(&'s Declared<'a>) -> &'s BTreeMap<String, Options<'a>>,
     ) -> Vec<(&'s Declared<'a>, &'s Options<'a>)> {
         let among = |enable: Option<bool>| -> Vec<_> {
-            self.0
-                .iter()
-                .filter_map(|one| Some((one, get(one)?)))
-                .filter(|(one, _)| one.is_enabled() == enable)
-                .collect()
+            let defining = self.by_name.get(name).into_iter().flatten().map(|place| &self.declared[*place]);
+            let found = defining.filter_map(|one| Some((one, section(one).get(name)?)));
+            found.filter(|(one, _)| one.is_enabled() == enable).collect()
         };
         Some(among(Some(true))).filter(|found| !found.is_empty()).unwrap_or_else(|| among(None))
     }
@@ -223,4 +236,27 @@ pub(super) fn bare_name(text: &str) -> String {
 /// Traefik takes a duration without a unit as seconds.
 pub(super) fn duration(text: &str) -> String {
     if text.bytes().all(|byte| byte.is_ascii_digit()) { format!("{text}s") } else { text.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::translate::tests::service;
+
+    #[test]
+    fn a_search_visits_only_the_services_that_define_the_name() {
+        let mut services = Vec::from_iter((0..50).map(|number| service(&format!("web{number}"), &[])));
+        services.push(service("shared", &["m.gzip.compress=true"]));
+        let all = All::new(services.iter().map(|service| Declared::of(service, false)).collect());
+
+        let visits = Cell::new(0);
+        let found = all.find("gzip", |declared| {
+            visits.set(visits.get() + 1);
+            &declared.middlewares
+        });
+        assert_eq!(Vec::from_iter(found.iter().map(|(declared, _)| declared.name())), ["shared"]);
+        assert_eq!(visits.get(), 1);
+    }
 }

@@ -18,7 +18,7 @@ pub(super) fn add_routes(all: &All<'_>, has_dns_01: bool, drafts: &mut Drafts, p
     let hosts = origins.filter_map(|origin| origin.strip_prefix("https://").or_else(|| origin.strip_prefix("tcp://")));
     let mut routed: BTreeSet<String> = hosts.filter_map(|host| host.split(':').next()).map(str::to_owned).collect();
 
-    for declared in all.0.iter().filter(|declared| declared.is_enabled() == Some(true)) {
+    for declared in all.declared.iter().filter(|declared| declared.is_enabled() == Some(true)) {
         for (router, label, written) in wildcards(declared) {
             if declared.budget.spend(OBJECT + label.len() + written.len()).is_none() {
                 break;

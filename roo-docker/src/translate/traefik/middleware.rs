@@ -21,7 +21,7 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
         }
 
         let (name, provider) = all.reference(written);
-        if all.is_file() && (provider.is_some() || all.find(|declared| declared.middlewares.get(&name)).is_empty()) {
+        if all.is_file() && (provider.is_some() || all.find(&name, |declared| &declared.middlewares).is_empty()) {
             effects
                 .close(label, &format!("names the middleware '{written}', which is not in the files: define it there"));
             continue;
@@ -31,7 +31,7 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
             continue;
         }
 
-        match &all.find(|declared| declared.middlewares.get(&name))[..] {
+        match &all.find(&name, |declared| &declared.middlewares)[..] {
             [] => effects.close(
                 label,
                 &format!(

@@ -49,13 +49,14 @@ pub(super) fn translate(services: &mut [Description], sources: &LabelSources, pr
     }
     loop {
         let within_limits = services.iter().filter(|service| limits::exceeded(service).is_none());
-        let mut all = All(within_limits
-            .map(|service| Declared::of(service, sources.entry_points.is_exposed_by_default()))
-            .collect());
-        all.0.sort_by_key(Declared::name);
+        let is_on_by_default = sources.entry_points.is_exposed_by_default();
+        let mut declared = Vec::from_iter(within_limits.map(|service| Declared::of(service, is_on_by_default)));
+        declared.sort_by_key(Declared::name);
+        let all = All::new(declared);
+
         let mut found = Vec::new();
         let drafts = attempt(&all, sources, &mut found);
-        let refused = all.0.iter().filter(|declared| declared.budget.is_used_up());
+        let refused = all.declared.iter().filter(|declared| declared.budget.is_used_up());
         let refused: BTreeSet<String> = refused.map(|declared| declared.name().to_owned()).collect();
         if refused.is_empty() {
             problems.append(&mut found);
@@ -72,7 +73,7 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
     let entry_points = &sources.entry_points;
     let mut drafts = Drafts::new();
     let mut routers = Vec::new();
-    for declared in &all.0 {
+    for declared in &all.declared {
         report_unserved(declared, problems);
         if declared.is_enabled() == Some(true) {
             drafts.entry(declared.name().to_owned()).or_default().network = declared.network.map(str::to_owned);
@@ -115,7 +116,7 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
     }
 
     let mut unserved = Vec::new();
-    for declared in all.0.iter().filter(|declared| declared.is_enabled() == Some(true)) {
+    for declared in all.declared.iter().filter(|declared| declared.is_enabled() == Some(true)) {
         let routes = &mut drafts.entry(declared.name().to_owned()).or_default().routes;
         unserved.extend(stream::add_routes(all, declared, entry_points, routes, problems));
     }

@@ -209,7 +209,7 @@ impl<'a> StreamRouter<'a> {
 
     fn read_middleware(&mut self, all: &All<'a>, listed: &str, written: &str) {
         let (name, provider) = all.reference(written);
-        let found = all.find(|declared| declared.tcp_middlewares.get(&name).filter(|_| provider.is_none()));
+        let found = if provider.is_none() { all.find(&name, |declared| &declared.tcp_middlewares) } else { Vec::new() };
         let agreed = found.first().filter(|(_, first)| found.iter().all(|(_, other)| other.has_values_of(first)));
         let agreed = agreed.filter(|(_, options)| self.effects.charge_budget(options).is_some());
         let Some(mut options) = agreed.map(|(_, options)| (*options).clone()) else {

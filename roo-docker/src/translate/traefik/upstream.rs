@@ -72,7 +72,7 @@ pub(super) fn apply<'a>(
 }
 
 fn find<'s, 'a>(all: &'s All<'a>, name: &str) -> Option<(&'s Declared<'a>, &'s Options<'a>)> {
-    all.find(|declared| declared.services.get(name)).into_iter().next()
+    all.find(name, |declared| &declared.services).into_iter().next()
 }
 
 /// The URL of a Traefik service with a port, without a final slash.

@@ -65,9 +65,9 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
     }
     keys.ignored.iter().for_each(|(key, message)| converter.report(key, Severity::Warning, message));
 
-    let all = All(vec![declared]);
-    for (name, options) in &all.0[0].middlewares {
-        let mut effects = policy(name, &all.0[0].budget);
+    let all = All::new(vec![declared]);
+    for (name, options) in &all.declared[0].middlewares {
+        let mut effects = policy(name, &all.declared[0].budget);
         middleware::apply(&all, options.any_label(), &[name], &mut effects);
         converter.add_policy(options.any_label(), effects);
     }
@@ -75,7 +75,7 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
         converter.add_tls_options(name, options);
     }
 
-    let unknown = all.0[0].transports.iter().filter(|(name, _)| !sources.entry_points.transports().has(name));
+    let unknown = all.declared[0].transports.iter().filter(|(name, _)| !sources.entry_points.transports().has(name));
     for (name, options) in unknown.filter(|(name, _)| *name != "default") {
         let values = options.0.iter().map(|(option, label)| (option.as_str(), label.value));
         if let Some(item) = Transports::item(name, values) {
@@ -85,11 +85,11 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
     }
 
     let mut drafts = super::attempt(&all, sources, &mut converter.problems);
-    if all.0[0].budget.is_used_up() {
+    if all.declared[0].budget.is_used_up() {
         return Err("the routers, middlewares and services expand to too much: convert them in parts".to_owned());
     }
     inheritance::opt_out(drafts.values_mut().flat_map(|draft| &mut draft.routes));
-    drafts.into_values().flat_map(|draft| draft.routes).for_each(|route| converter.add_route(&route, &all.0[0]));
+    drafts.into_values().flat_map(|draft| draft.routes).for_each(|route| converter.add_route(&route, &all.declared[0]));
 
     let Converter { policies, routes, mut problems, closed_policies, sources, .. } = converter;
     problems.sort();
