@@ -5,10 +5,15 @@
 use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::io;
+use std::num::NonZeroU64;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+use rustix::thread::set_current_timer_slack;
 
 use super::{Batch, Engine};
 use crate::checkpoint::deadline::within;
@@ -30,6 +35,9 @@ const CACHED_BYTES_MAX: usize = 4 << 20;
 /// How long an open waits for the lock: a database that was dropped gives it up when its last thread has ended.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
+
+/// How late the kernel may end the timed waits of sled's pool threads. Surplus threads end after three such waits.
+const POOL_TIMER_SLACK: Duration = Duration::from_mins(1);
 
 /// One tree of one database.
 pub(crate) struct Sled {
@@ -78,11 +86,32 @@ impl Drop for Sled {
 fn open(dir: &Path) -> io::Result<sled::Db> {
     let started = Instant::now();
     loop {
-        match open_now(dir) {
+        match open_and_start_pool(dir) {
             Err(error) if is_locked(&error) && started.elapsed() < LOCK_WAIT => thread::sleep(LOCK_RETRY),
             done => return done.map_err(io::Error::from),
         }
     }
+}
+
+/// sled keeps seven threads for the life of the process. Each waits for work with a timeout of one second, which has no
+/// effect and no setting. A thread inherits the timer slack of its creator, so they are started with a long one. Work
+/// still wakes them at once, and opening has no timed wait of its own.
+fn open_and_start_pool(dir: &Path) -> sled::Result<sled::Db> {
+    static HAS_POOL: AtomicBool = AtomicBool::new(false);
+
+    if HAS_POOL.load(Ordering::Relaxed) {
+        return open_now(dir);
+    }
+
+    // If the system refuses, the threads wake more often.
+    let _ = set_current_timer_slack(NonZeroU64::new(POOL_TIMER_SLACK.as_nanos() as u64));
+    let opened = open_now(dir).inspect(|db| {
+        // The first job starts the pool, and opening a new database has none.
+        db.flush_async().now_or_never();
+        HAS_POOL.store(true, Ordering::Relaxed);
+    });
+    let _ = set_current_timer_slack(None);
+    opened
 }
 
 fn open_now(dir: &Path) -> sled::Result<sled::Db> {
