@@ -15,8 +15,9 @@ use crate::runtime::TaskTracker;
 use crate::types::error::Error;
 use crate::types::status::{Phase, Status};
 
-/// The interval of the periodic checks of a node without other members.
-const LONE_TICK: Duration = Duration::from_millis(500);
+/// The interval of the periodic checks of a node without other members, and that of its urgent checks.
+const LONE_TICK: Duration = Duration::from_secs(1);
+const LONE_URGENT_TICK: Duration = Duration::from_millis(500);
 
 /// The published status of a node, its tasks, and its shutdown signal.
 pub(crate) struct Lifecycle {
@@ -54,16 +55,25 @@ impl Lifecycle {
 
     /// When a periodic check runs next: after `interval`.
     ///
-    /// A ready node without other members has no peer to react to. It rounds the interval up to whole ticks, and counts from
-    /// the last tick, so that all of its checks share one wake-up.
+    /// A ready node without other members has no peer to react to. It rounds the interval down to whole ticks, but waits
+    /// for at least the next one, so that all of its checks share one wake-up.
     pub(crate) fn next_check(&self, interval: Duration) -> Instant {
+        self.next_on_ticks(interval, LONE_TICK)
+    }
+
+    /// As [`next_check`](Self::next_check) with shorter ticks, for a check that has work to do or expects some.
+    pub(crate) fn next_urgent_check(&self, interval: Duration) -> Instant {
+        self.next_on_ticks(interval, LONE_URGENT_TICK)
+    }
+
+    fn next_on_ticks(&self, interval: Duration, tick: Duration) -> Instant {
         let status = self.status.borrow();
         if !status.is_ready() || status.members.len() > 1 {
             return Instant::now() + interval;
         }
 
-        let tick = LONE_TICK.as_millis();
-        let ticks = self.started.elapsed().as_millis() / tick + interval.as_millis().div_ceil(tick);
+        let tick = tick.as_millis();
+        let ticks = self.started.elapsed().as_millis() / tick + (interval.as_millis() / tick).max(1);
         self.started + Duration::from_millis((ticks * tick) as u64)
     }
 

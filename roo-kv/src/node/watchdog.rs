@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::types::wait::Wait;
 
-/// The store reports progress twice a second.
+/// The store reports progress at least once a second.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
 
 /// How long the store must stay overdue to count as stalled. A slow disk recovers within this time.

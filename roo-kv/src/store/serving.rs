@@ -8,7 +8,8 @@ use super::Store;
 use crate::types::id::Revision;
 
 impl Store {
-    /// Whether a leader has confirmed its quorum to this node within `period`. The node asks twice a second. No I/O.
+    /// Whether a leader has confirmed its quorum to this node within `period`. The node asks twice a second, or
+    /// once if it has no peers. No I/O.
     #[must_use]
     pub fn had_quorum_within(&self, period: Duration) -> bool {
         self.node.freshness.reached_leader_within(period)

@@ -1,4 +1,4 @@
-//! Applies a read index twice a second, which is what makes a node current.
+//! Applies a read index twice a second, which is what makes a node current. A single node does so once a second.
 
 use std::sync::Arc;
 use std::time::Duration;

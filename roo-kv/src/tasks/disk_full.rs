@@ -17,19 +17,23 @@ const AMPLE_PAUSE: Duration = Duration::from_secs(4);
 
 /// Runs until the node stops.
 pub(crate) async fn watch(node: Arc<Node>) {
-    let mut pause = PAUSE;
+    let mut next = node.lifecycle.next_urgent_check(PAUSE);
     loop {
         tokio::select! {
             biased;
             () = node.lifecycle.stop.cancelled() => return,
-            () = node.lifecycle.pause(pause) => {}
+            () = tokio::time::sleep_until(next) => {}
         }
         let log = node.log.clone();
         let free = blocking(move || Ok(log.look_for_room())).await;
-        pause = if matches!(free, Ok(Some(AMPLE_BYTES..))) { AMPLE_PAUSE } else { PAUSE };
         if free.is_ok() && node.log.room() != Room::Enough && node.raft.leading().is_some() {
             hand_over(&node).await;
         }
+
+        next = match free {
+            Ok(Some(AMPLE_BYTES..)) => node.lifecycle.next_check(AMPLE_PAUSE),
+            _ => node.lifecycle.next_urgent_check(PAUSE),
+        };
     }
 }
 

@@ -59,7 +59,8 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<MembershipManager>) {
 
 /// A lease ends as promptly on a lone node as in a cluster.
 fn next_check(node: &Node) -> Instant {
-    let next = node.lifecycle.next_check(PAUSE);
+    let knows_leases = node.raft.leading().is_some_and(|term| node.lessor.knows_leases(term));
+    let next = if knows_leases { node.lifecycle.next_check(PAUSE) } else { node.lifecycle.next_urgent_check(PAUSE) };
     let prompt = Instant::now() + PAUSE;
     if next > prompt && node.lessor.clock.has_deadline_by(next) { prompt } else { next }
 }

@@ -21,7 +21,8 @@ const AGE_MAX: Duration = Duration::from_hours(24);
 pub(crate) async fn run(node: Arc<Node>, meter: Arc<LogMeter>) {
     let stop = node.lifecycle.stop.clone();
     let mut purged = None;
-    let mut next = node.lifecycle.next_check(PAUSE);
+    let mut last_applied = None;
+    let mut next = node.lifecycle.next_urgent_check(PAUSE);
     let mut age = Age::new(Instant::now());
     loop {
         tokio::select! {
@@ -32,9 +33,12 @@ pub(crate) async fn run(node: Arc<Node>, meter: Arc<LogMeter>) {
         let snapshot = node.raft.metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
         let state = node.view.state();
         let state_bytes = state.records.bytes() as u64;
-        let old = age.old(state.meta.applied.map(|applied| applied.index), Instant::now());
+        let applied = state.meta.applied.map(|applied| applied.index);
+        let old = age.old(applied, Instant::now());
         drop(state);
-        next = node.lifecycle.next_check(PAUSE);
+
+        let has_grown = std::mem::replace(&mut last_applied, applied) != applied;
+        next = if has_grown { node.lifecycle.next_urgent_check(PAUSE) } else { node.lifecycle.next_check(PAUSE) };
         if let Some(snapshot) = snapshot
             && let Some(upto) = meter.purgeable(snapshot, state_bytes, old, is_anybody_before(&node, snapshot))
             && purged < Some(upto)

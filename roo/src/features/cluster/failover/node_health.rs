@@ -19,6 +19,8 @@ use crate::model::check::Check;
 const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
 /// Shorter than what makes a node unready, because visitors fail meanwhile. A false alarm costs only a probe.
 const QUORUM_SILENCE: Duration = Duration::from_millis(900);
+/// A ready node without other members confirms its quorum once a second, not twice.
+const LONE_QUORUM_SILENCE: Duration = Duration::from_millis(1400);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Between two questions to the peers, while the node cannot store entries.
@@ -85,7 +87,8 @@ impl NodeHealth {
                 let status = status_changes.borrow_and_update();
                 status.is_ready() && status.members.len() == 1
             };
-            let has_quorum = store.had_quorum_within(QUORUM_SILENCE);
+            let silence = if is_alone { LONE_QUORUM_SILENCE } else { QUORUM_SILENCE };
+            let has_quorum = store.had_quorum_within(silence);
             let cannot_store = store.cannot_store();
             let missed = if cannot_store { missed_changes::ask(store, &self.routes).await } else { Missed::Nothing };
 
@@ -97,7 +100,7 @@ impl NodeHealth {
 
             let mut cause = outdated.or_else(|| store.outdated_because());
             cause = cause.or((missed == Missed::Entries).then_some(CANNOT_STORE));
-            if cause.is_none() && !has_quorum && is_isolated(store, control).await {
+            if cause.is_none() && !has_quorum && is_isolated(store, control, silence).await {
                 cause = Some("it has no quorum and reaches no upstream");
             }
 
@@ -156,8 +159,8 @@ impl NodeHealth {
     }
 }
 
-async fn is_isolated(store: &Store, control: &Control) -> bool {
-    reaches_no_upstream(control).await && !store.had_quorum_within(QUORUM_SILENCE)
+async fn is_isolated(store: &Store, control: &Control, silence: Duration) -> bool {
+    reaches_no_upstream(control).await && !store.had_quorum_within(silence)
 }
 
 /// Probes twice, because a packet may be lost, or a name not be resolved yet.
