@@ -1,6 +1,7 @@
 //! Live and recent requests, collected from all workers.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use super::Control;
 use super::inspect::ask;
@@ -23,9 +24,14 @@ impl Control {
     }
 
     /// The failed and slow requests since the last call, if [`Config::request_record`](crate::Config::request_record) is
-    /// set. Call it about once a second.
+    /// set. Call it within a second after [`poll_recorded`](Self::poll_recorded) is ready.
     pub fn take_recorded(&self) -> Vec<Recorded> {
         self.0.record.take()
+    }
+
+    /// Ready while [`take_recorded`](Self::take_recorded) has something to return. Only the last task that asked is woken.
+    pub fn poll_recorded(&self, context: &mut Context<'_>) -> Poll<()> {
+        self.0.record.poll_filled(context)
     }
 
     /// Samples of the HTTP requests of the last five to six minutes, one for each worker and minute.

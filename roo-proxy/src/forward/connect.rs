@@ -109,6 +109,7 @@ async fn open(
     ends: &Ends,
     is_in_handshake: &Cell<bool>,
 ) -> Result<Opened, ConnectError> {
+    worker.resume_sweeps();
     let activity = worker.sweep.activity();
     let stream = match address {
         Address::Ip(address) => {

@@ -432,6 +432,11 @@ impl Sweep {
         due
     }
 
+    /// Whether the last tick has found no connection, and none has come since.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.activities.borrow().is_empty()
+    }
+
     /// From now on every connection knows that no new requests are to be taken.
     pub(crate) fn drain(&self) {
         self.worker.draining.set(true);

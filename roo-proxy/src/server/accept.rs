@@ -1,4 +1,4 @@
-//! The loops of a worker: accepting connections, and the periodic sweep.
+//! Starts the tasks of a worker, and accepts its connections.
 
 use std::io;
 use std::net::UdpSocket;
@@ -12,19 +12,17 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{connection, http3, starting, stream};
 use crate::forward::health;
 use crate::net::descriptors::outside_reserve;
 use crate::net::fairness::AcceptPacer;
-use crate::net::{budget, deadline, keepalive};
-use crate::telemetry::metrics;
+use crate::net::keepalive;
 use crate::worker::admission::banned;
 use crate::worker::client::ConnectionPermit;
 use crate::worker::inspect::{self, WorkerQuery};
-use crate::worker::{Worker, date};
+use crate::worker::{Worker, sweeping};
 
 /// A socket to accept from, and when to stop that.
 pub(crate) struct Door<L = std::net::TcpListener> {
@@ -48,7 +46,7 @@ pub(crate) async fn run(
     more: UnboundedReceiver<Door>,
     http3: Vec<UdpSocket>,
 ) {
-    let sweeping = tokio::task::spawn_local(worker.stop.essential(sweep(worker.clone())));
+    let sweeping = tokio::task::spawn_local(worker.stop.essential(sweeping::run(worker.clone())));
     let answering = tokio::task::spawn_local(worker.stop.essential(inspect::answer(worker.clone(), queries)));
     let banning = tokio::task::spawn_local(worker.stop.essential(banned::wake_watchers(worker.clone())));
 
@@ -189,32 +187,3 @@ fn reject_overloaded(worker: &Rc<Worker>, socket: TcpStream) {
 
 /// Connections being told at the same time, per worker, that there are too many.
 const TURNED_AWAY_MAX: usize = 64;
-
-/// The worker's one clock: deadlines, stale pool entries, handles of former routes.
-async fn sweep(worker: Rc<Worker>) {
-    let gauges = (worker.index == 0).then(metrics::BufferGauges::new);
-    loop {
-        worker.refresh_settings();
-        let timeouts = &worker.timeouts();
-        let due = worker.sweep.tick(timeouts);
-        worker.date.replace(date());
-        budget::sweep();
-        if let Some(gauges) = &gauges {
-            gauges.set(&worker.shared.budget, &worker.shared.spools);
-        }
-        worker.pool.sweep(timeouts.idle_upstream);
-        worker.links.sweep(timeouts.idle_upstream, timeouts.connect);
-        worker.names.sweep();
-        worker.measures.sweep();
-        worker.measures.tasks(tokio::runtime::Handle::current().metrics().num_alive_tasks());
-        if let Some(journal) = &*worker.journal.borrow() {
-            journal.tick();
-        }
-        worker.spans.enqueue();
-        worker.live.tick();
-        // No interval: ticks that are a little closer than that would have deadlines wait for one more.
-        let next = Instant::now() + deadline::tick_interval(timeouts);
-        due.wake_in_turns(next).await;
-        tokio::time::sleep_until(next).await;
-    }
-}

@@ -147,6 +147,7 @@ pub(crate) struct ConnectionPermit {
 impl ConnectionPermit {
     /// Counts a connection, or nothing if there are too many.
     pub(crate) fn admit(worker: &Rc<Worker>, scheme: Scheme) -> Option<ConnectionPermit> {
+        worker.resume_sweeps();
         let max = worker.limits().connections.max(1);
         let before = worker.shared.counts.connections.fetch_add(1, Ordering::Relaxed);
         worker.measures.open(scheme).increment(1.0);

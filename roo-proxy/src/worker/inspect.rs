@@ -65,6 +65,8 @@ pub(crate) const INQUIRIES_MAX: usize = 4;
 /// Answers as long as anybody may ask.
 pub(crate) async fn answer(worker: Rc<Worker>, mut queries: mpsc::Receiver<WorkerQuery>) {
     while let Some(query) = queries.recv().await {
+        worker.suspension.request_sweep();
+
         // Whoever asked may have stopped waiting.
         match query {
             WorkerQuery::Connections { limit, reply } => drop(reply.send(connections(&worker, limit))),

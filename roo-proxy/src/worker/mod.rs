@@ -19,6 +19,7 @@ pub(crate) mod sessions;
 pub(crate) mod settings;
 pub(crate) mod shared;
 pub(crate) mod stream_ports;
+pub(crate) mod sweeping;
 pub(crate) mod versioned;
 
 use std::cell::{Cell, RefCell};
@@ -83,6 +84,7 @@ pub(crate) struct Worker {
     pub(crate) protocol_error_log: LogThrottle,
     pub(crate) ban_watchers: admission::banned::Watchers,
     settings: settings::WorkerSettings,
+    suspension: sweeping::Suspension,
     open_clients: client::OpenClients,
     /// How many clients there were.
     clients: Cell<u64>,
@@ -130,6 +132,7 @@ impl Worker {
             protocol_error_log: LogThrottle::default(),
             ban_watchers: Default::default(),
             settings: Default::default(),
+            suspension: Default::default(),
             open_clients: Default::default(),
             clients: Cell::new(0),
             tracker: TaskTracker::new(),

@@ -38,6 +38,7 @@ mod http2_frames;
 mod http2_sharing;
 mod http2_upstreams;
 mod http3;
+mod idle_worker;
 mod instances;
 mod irregular_requests;
 mod irregular_responses;

@@ -75,6 +75,7 @@ struct ConnectionGuard {
 
 impl ConnectionGuard {
     fn new(worker: Rc<Worker>) -> ConnectionGuard {
+        worker.resume_sweeps();
         let others = worker.shared.counts.connections.fetch_add(1, Ordering::Relaxed);
         let is_over_limit = others >= worker.limits().connections.max(1);
         let earlier = &worker.stop.earlier_tcp;

@@ -106,6 +106,7 @@ impl Listener {
     }
 
     fn start_session(self: &Rc<Self>, flow: Flow) -> Option<Rc<Session>> {
+        self.worker.resume_sweeps();
         let shared = &self.worker.shared;
         let max = (self.worker.limits().connections / CONNECTIONS_PER_SESSION).max(1);
         let is_full = shared.stream_ports.sessions.load(Ordering::Relaxed) >= max;

@@ -60,6 +60,11 @@ impl LiveRequests {
         self.tails.take(tail, filter, Instant::now()).unwrap_or(TailBatch { is_start: true, ..TailBatch::default() })
     }
 
+    /// Whether something is counted in ticks, so that they must not be suspended.
+    pub(crate) fn needs_ticks(&self) -> bool {
+        self.recorder.borrow().as_ref().is_some_and(Recorder::is_refilling)
+    }
+
     /// To be called about once a second.
     pub(crate) fn tick(&self) {
         let now = Instant::now();

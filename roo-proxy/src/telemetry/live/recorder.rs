@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
@@ -58,18 +59,35 @@ pub struct LeftOut {
 /// The queue from the workers to the node. Workers never take its lock.
 pub(crate) struct RecordQueue {
     sender: mpsc::Sender<Recorded>,
-    receiver: Mutex<mpsc::Receiver<Recorded>>,
+    reader: Mutex<Reader>,
+}
+
+struct Reader {
+    receiver: mpsc::Receiver<Recorded>,
+    /// The item that has ended a wait. It comes before those in `receiver`.
+    first: Option<Recorded>,
 }
 
 impl RecordQueue {
     pub(crate) fn new() -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
-        Self { sender, receiver: Mutex::new(receiver) }
+        Self { sender, reader: Mutex::new(Reader { receiver, first: None }) }
     }
 
     pub(crate) fn take(&self) -> Vec<Recorded> {
-        let mut receiver = self.receiver.lock();
-        std::iter::from_fn(|| receiver.try_recv().ok()).take(QUEUE_MAX).collect()
+        let mut reader = self.reader.lock();
+        let first = reader.first.take();
+        let rest = std::iter::from_fn(|| reader.receiver.try_recv().ok()).take(QUEUE_MAX);
+        first.into_iter().chain(rest).collect()
+    }
+
+    /// Ready while there is something to take. Of several tasks, only the last one that asked is woken.
+    pub(crate) fn poll_filled(&self, context: &mut Context<'_>) -> Poll<()> {
+        let mut reader = self.reader.lock();
+        if reader.first.is_none() {
+            reader.first = ready!(reader.receiver.poll_recv(context));
+        }
+        Poll::Ready(())
     }
 
     pub(crate) fn recorder(&self, mask: AddressMask) -> Recorder {
@@ -115,6 +133,11 @@ impl Recorder {
         });
         left_out.last = request.time;
         left_out.count += 1;
+    }
+
+    /// Whether a bucket lacks tokens, or has a count to report.
+    pub(super) fn is_refilling(&self) -> bool {
+        !self.kinds.borrow().is_empty()
     }
 
     /// Refills the buckets, and reports the requests that were left out. While the queue is full, the counts wait.
@@ -167,5 +190,23 @@ mod tests {
         assert_eq!(statuses.last(), Some(&502));
         assert_eq!(statuses.iter().filter(|status| **status == 510).count(), BURST as usize);
         assert_eq!(statuses.len() as u64 + left_out, 10_001);
+    }
+
+    #[test]
+    fn waiting_for_a_request_leaves_it_in_the_queue() {
+        let queue = RecordQueue::new();
+        let recorder = queue.recorder(AddressMask::NETWORKS);
+        let is_filled = || queue.poll_filled(&mut Context::from_waker(std::task::Waker::noop())).is_ready();
+        assert!(!is_filled());
+
+        let id = RequestId::new();
+        recorder.add(&Finished::with_status(502, &id));
+        recorder.add(&Finished::with_status(503, &id));
+        assert!(is_filled() && is_filled() && recorder.is_refilling());
+
+        let items = queue.take();
+        assert!(matches!(&items[..], [Recorded::Request(first), Recorded::Request(_)] if first.status == 502));
+        recorder.tick();
+        assert!(!is_filled() && !recorder.is_refilling());
     }
 }
