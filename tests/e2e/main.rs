@@ -44,6 +44,7 @@ mod grpc;
 mod guards;
 mod harness;
 mod http3;
+mod idle;
 mod imports;
 mod installer;
 mod isolation;

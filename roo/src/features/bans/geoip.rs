@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::input::text;
 use crate::store::loading::Token;
-use crate::task::spawn_blocking;
+use crate::task::{self, spawn_blocking};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const FILE_BYTES_MAX: usize = 512 << 20;
@@ -34,7 +34,7 @@ async fn follow(path: PathBuf, control: Control, problems: Problems, loading: To
             attempts.note(loaded.map(|countries| control.set_countries(countries)));
         }
         drop(loading.take());
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        task::tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -19,7 +19,7 @@ use crate::context::Context;
 /// The call for a node's [`model::CacheUsage`].
 const USAGE_TOPIC: &str = "cache-usage";
 
-const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
+const GAUGE_INTERVAL: Duration = Duration::from_secs(2);
 const CACHE_BYTES: &str = "roo_cache_bytes";
 
 /// Applies purges, and answers other nodes.
@@ -34,10 +34,11 @@ pub(crate) fn start(context: &mut Context<'_>) {
         std::future::ready(Ok(Bytes::from(json!(usage).to_string())))
     });
     metrics::describe_gauge!(CACHE_BYTES, "Memory of the response cache");
+    let gauge = metrics::gauge!(CACHE_BYTES);
     let (control, shutdown) = (context.control.clone(), context.shutdown.clone());
     context.tasks.spawn(async move {
         while shutdown.run_until_cancelled(crate::task::tick(GAUGE_INTERVAL)).await.is_some() {
-            metrics::gauge!(CACHE_BYTES).set(control.cached_bytes() as f64);
+            gauge.set(control.cached_bytes() as f64);
         }
     });
 }

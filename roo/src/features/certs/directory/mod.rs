@@ -88,7 +88,7 @@ impl Importer {
             (files, logged) = (scanned, notices);
             if self.import_all(pairs).await || quick_retries == 0 {
                 self.first.cancel();
-                sleep(SCAN_INTERVAL).await;
+                task::tick(SCAN_INTERVAL).await;
             } else {
                 quick_retries -= 1;
             }

@@ -33,7 +33,7 @@ use crate::model::check::Check;
 use crate::process::ownership;
 use crate::store::loading::Loading;
 use crate::store::{clock, rotation};
-use crate::task::spawn_blocking;
+use crate::task::{self, spawn_blocking};
 
 /// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
 const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -143,7 +143,7 @@ impl Backups {
                 }
                 sleep(RETRY_INTERVAL.min(self.schedule.get().every)).await;
             }
-            sleep(TICK).await;
+            task::tick(TICK).await;
         }
     }
 
@@ -261,7 +261,7 @@ impl Backups {
             } else {
                 problems.clear(CHECK, &node);
             }
-            sleep(TICK).await;
+            task::tick(TICK).await;
         }
     }
 }

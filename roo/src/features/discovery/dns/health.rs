@@ -20,7 +20,7 @@ pub(super) fn follow(control: Option<Control>) -> Unhealthy {
     if let Some(control) = control {
         task::spawn(async move {
             while sender.send(Arc::new(control.unhealthy_addresses())).is_ok() {
-                tokio::time::sleep(POLL_INTERVAL).await;
+                task::tick(POLL_INTERVAL).await;
             }
         });
     }

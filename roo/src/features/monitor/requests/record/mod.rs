@@ -14,9 +14,11 @@ mod search;
 mod tasks;
 mod trim;
 
+use std::future::poll_fn;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -45,6 +47,8 @@ pub(super) const RETENTION: Duration = Duration::from_secs(files::RETENTION as u
 const FILE_BYTES_MAX: u64 = 31_000_000;
 const UNSAVED_BYTES_MAX: usize = 512 << 10;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// While no request is recorded, the names of tasks are refreshed this often.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const EXPIRY_INTERVAL: Duration = Duration::from_mins(10);
 /// After this time, a search returns only the requests in memory.
@@ -118,13 +122,13 @@ impl RequestRecord {
     async fn run(self: &Arc<Self>, reserve: impl Fn() -> u64) {
         let collecting = async {
             loop {
-                task::tick(SAVE_INTERVAL).await;
+                self.next_pass().await;
                 self.collect();
             }
         };
         let saving = async {
             loop {
-                task::tick(SAVE_INTERVAL).await;
+                self.next_pass().await;
                 self.collect();
                 self.save(reserve()).await;
                 if self.save_error.lock().is_some() {
@@ -133,6 +137,24 @@ impl RequestRecord {
             }
         };
         tokio::join!(collecting, saving);
+    }
+
+    /// Waits for the next tick of [`SAVE_INTERVAL`] if there is something to save by then, or else of [`IDLE_INTERVAL`].
+    async fn next_pass(&self) {
+        let has_requests = poll_fn(|context| {
+            // In this order, requests that a search is just collecting are in one of the two.
+            let is_queued = self.control.poll_recorded(context).is_ready();
+            if is_queued || !self.unsaved.lock().is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        });
+
+        tokio::select! {
+            () = task::tick(IDLE_INTERVAL) => return,
+            () = has_requests => {}
+        }
+
+        // A task that has just crashed is still in the catalog.
+        self.collect();
+        task::tick(SAVE_INTERVAL).await;
     }
 
     /// Takes the workers' requests into memory.
