@@ -50,6 +50,18 @@ macro_rules! versions {
 
 versions!(v1, v2, v3, v4, v5, v6, v7, v8, v9, v10, v11);
 
+/// That format has them under a key of their own.
+#[tokio::test]
+async fn the_label_settings_of_format_9_become_stored_settings() -> Result<()> {
+    let (context, fixture) = (Context::new(), Fixture::open("v9")?);
+    fixture.unpack(&context).await?;
+    let node = fixture.start(&context).await?;
+    ok(&node, &["config", "set", "idle-timeout=2m"]).await?;
+
+    let expected = json!({ "labels-from": "traefik", "traefik-entrypoints": "none", "idle-timeout": "2m" });
+    contains(&stored_settings(&node).await?, &expected, "settings")
+}
+
 async fn open_directory(version: &str) -> Result<()> {
     let (context, fixture) = (Context::new(), Fixture::open(version)?);
     fixture.unpack(&context).await?;

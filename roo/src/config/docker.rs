@@ -39,7 +39,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> DockerAt {
     DockerAt { host, tls }
 }
 
-/// The settings about other proxies' labels, as they were written. A cluster below feature level 10 stores them in this form.
+/// The settings about other proxies' labels, as they were written. Data of format 9 has them in this form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LabelSettings {
