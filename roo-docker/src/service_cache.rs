@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-/// By the service's name.
+/// By the service's name, or by another name such as a host's.
 #[derive(Debug)]
 pub struct ServiceCache<T> {
     /// The results of the last pass that this pass has not asked for yet.

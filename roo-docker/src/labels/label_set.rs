@@ -261,10 +261,8 @@ fn split_at_spaces(value: &str) -> Vec<&str> {
 
 /// Whether a label is Roo's, or a slip of the pen away from being so.
 pub(super) fn is_ours(label: &str) -> bool {
-    let lower = label.to_ascii_lowercase();
-    lower.starts_with("roo.")
-        || lower.starts_with("com.roo.")
-        || legacy::ALL.iter().any(|name| name.eq_ignore_ascii_case(label))
+    let starts_with = |prefix: &str| label.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+    starts_with("roo.") || starts_with("com.roo.") || legacy::ALL.iter().any(|name| name.eq_ignore_ascii_case(label))
 }
 
 /// Far above what one service is asked by, far below what would weigh on the store.

@@ -10,8 +10,9 @@ use roo_route::policy::Auth;
 use roo_route::{HostPattern, Route, RuleKey, ShellWord};
 
 use super::document::{self, BuiltRules, LabelError, RuleBuilder};
-use super::{exposure, origin_tls, protections, scale, shares, stopped, takeover};
-use crate::features::routes::{kept, literals};
+use super::warnings::{self, KnownWarnings};
+use super::{origin_tls, protections, scale, shares, stopped, takeover};
+use crate::features::routes::kept;
 use crate::model::readiness::Problem;
 use crate::store::keys;
 
@@ -129,7 +130,7 @@ impl<'a> DesiredRules<'a> {
         for service in &snapshot.services {
             desired_rules.claim(source, service, built, &mut claims, &mut to_close);
         }
-        built.end_pass();
+        built.by_service.end_pass();
         stopped::yield_claims(&mut claims, &desired_rules.stopped);
 
         let unclear = || snapshot.services.iter().filter(|service| service.unclear);
@@ -168,7 +169,7 @@ impl<'a> DesiredRules<'a> {
         stopped::yield_requests(&mut desired_rules.granted, &exited);
         desired_rules.conflicts.extend(protections::close_tcp_bypasses(&mut desired_rules.granted, None));
 
-        desired_rules.complete_warnings(snapshot);
+        desired_rules.complete_warnings(snapshot, &mut built.warnings);
         desired_rules
     }
 
@@ -209,14 +210,8 @@ impl<'a> DesiredRules<'a> {
     }
 
     /// Adds the warnings about the final rules and about scaling, and sets the effect of all warnings.
-    fn complete_warnings(&mut self, snapshot: &Snapshot) {
-        self.warnings.extend(exposure::warnings(&self.granted));
-        for desired in self.granted.values() {
-            let literals = literals::in_rule(&desired.rule).into_iter().chain(literals::warnings(&desired.route));
-            self.warnings.extend(
-                literals.map(|warning| desired.conflict(format!("{}: {} {warning}", desired.label, desired.rule))),
-            );
-        }
+    fn complete_warnings(&mut self, snapshot: &Snapshot, known: &mut KnownWarnings) {
+        self.warnings.extend(warnings::of_rules(&self.granted, known));
         self.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
 
         self.warnings.iter_mut().for_each(|warning| warning.effect = Effect::Warning);

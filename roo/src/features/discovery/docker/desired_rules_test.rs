@@ -263,3 +263,24 @@ fn the_regular_expressions_of_a_service_have_one_limit() {
     let closed = store.values().filter(|route| route.settings().closed.is_some()).count();
     assert!(store.len() == 100 && (50..100).contains(&closed) && told[0].contains("256 MiB"), "{closed}: {told:?}");
 }
+
+#[test]
+fn only_the_hosts_whose_rules_have_changed_are_checked_again() {
+    let stored = StoredRules::new();
+    let mut built = BuiltRules::default();
+    let mut check = |of_shop: &[&str]| {
+        let snapshot = snapshot(&[
+            ("shop", of_shop),
+            ("shop_api", &["roo.path=/api"]),
+            ("wiki", &["roo.host=b.example", "roo.to=http://0.0.0.0:80"]),
+        ]);
+        let warnings = DesiredRules::reusing(&mut built, SOURCE_PREFIX, &snapshot, &stored).warnings;
+        assert_eq!(warnings, DesiredRules::of(SOURCE_PREFIX, &snapshot, &stored).warnings);
+        (built.warnings.misses(), warnings.len())
+    };
+
+    assert_eq!(check(&[]), (2, 1));
+    assert_eq!(check(&[]), (2, 1));
+    assert_eq!(check(&["roo.to=http://0.0.0.0:81"]), (3, 2));
+    assert_eq!(check(&[ALICE]), (4, 1));
+}

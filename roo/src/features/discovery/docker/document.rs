@@ -9,6 +9,7 @@ use roo_route::fields::PerOrigin;
 use roo_route::{OriginSettings, Route, RuleKey};
 use serde_json::{Value, json};
 
+use super::warnings::KnownWarnings;
 use crate::features::routes::{self, Writer, certificate_keys};
 use crate::store::keys;
 
@@ -37,8 +38,19 @@ const REGEX_BYTES_MAX: usize = 256 << 20;
 /// A rule, or the labels that make it invalid.
 type Built = Result<(RuleKey, Route), Vec<LabelError>>;
 
-/// The rules that were last built for each service.
-pub(super) type BuiltRules = ServiceCache<BuiltService>;
+/// The rules that were last built for each service, and the warnings about them.
+#[derive(Default)]
+pub(super) struct BuiltRules {
+    pub(super) by_service: ServiceCache<BuiltService>,
+    pub(super) warnings: KnownWarnings,
+}
+
+#[cfg(test)]
+impl BuiltRules {
+    pub(super) fn misses(&self) -> usize {
+        self.by_service.misses()
+    }
+}
 
 /// The input and the result of [`RuleBuilder::build_all`].
 pub(super) struct BuiltService {
@@ -75,7 +87,7 @@ impl<'a> RuleBuilder<'a> {
             BuiltService { source: self.source.clone(), asked: asked.to_vec(), rules, spent: self.spent.get() }
         };
 
-        let built = known.get(self.service, is_current, build);
+        let built = known.by_service.get(self.service, is_current, build);
         self.spent.set(built.spent);
         built.rules.clone()
     }

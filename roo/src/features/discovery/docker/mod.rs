@@ -12,7 +12,6 @@ pub(crate) mod deployment;
 mod desired_rules;
 mod destinations;
 mod document;
-mod exposure;
 mod images;
 mod instances;
 mod label_sources;
@@ -34,6 +33,7 @@ mod stopped;
 mod takeover;
 mod task_events;
 pub(crate) mod version;
+mod warnings;
 mod writer;
 
 use std::sync::Arc;
