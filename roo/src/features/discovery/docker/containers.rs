@@ -10,20 +10,20 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use roo_docker::{LabelRoute, Service, Snapshot, State};
-use roo_kv::{Batch, Entry, Error, Event, Key, LeaseId, Revision, Status, Store, Txn, Watch};
+use roo_kv::{Batch, Entry, Error, Event, Key, LeaseId, Revision, Store, Txn, Watch};
 use roo_route::Route;
 use tokio::sync::watch;
 
-use super::change::{self, RouteWrite};
+use super::change::RouteWrite;
 use super::daemon::Addresses;
-use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRules, service_of};
+use super::desired_rules::{Conflict, DesiredRule, Effect, service_of};
 use super::document::BuiltRules;
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
-use super::plan::tell;
+use super::plan::{Ownership, Rival, Version, plan, tell};
 use super::plan_inputs::PlanInputs;
 use super::{SwarmState, document, level, origins, rollout, stopped};
 use crate::features::routes::stopped::{Stopped, StoppedList};
-use crate::features::routes::{self, RouteCache, Routes, kept, value};
+use crate::features::routes::{RouteCache, Routes, value};
 use crate::store::vault::Vault;
 use crate::store::{keys, mirror, put_or_delete};
 
@@ -54,12 +54,12 @@ impl Stored {
     fn service(&self) -> Option<&str> {
         service_of(SOURCE_PREFIX, self.route.as_ref()?)
     }
+}
 
-    /// Whether it is an open rule of the service that `desired` protects. It would route to the protected containers too.
-    fn would_expose(&self, desired: &DesiredRule<'_>) -> bool {
-        let is_open = self.route.as_ref().is_some_and(|route| !route.restricts_access());
-        is_open && desired.route.restricts_access() && self.service() == Some(desired.service)
-    }
+/// Whether `stored` is an open rule of the service that `desired` protects. It would route to the protected containers too.
+pub(super) fn would_expose(stored: &Route, desired: &DesiredRule<'_>) -> bool {
+    let is_of_service = service_of(SOURCE_PREFIX, stored) == Some(desired.service);
+    is_of_service && !stored.restricts_access() && desired.route.restricts_access()
 }
 
 /// Writes the routes and instances of this node's standalone containers to the store.
@@ -274,14 +274,13 @@ impl ContainerWriter {
             return Ok(());
         }
 
-        self.write_changes(snapshot, &status, door, lease, due).await
+        self.write_changes(snapshot, door, lease, due).await
     }
 
     /// Writes the list of stopped services and the instances, renews the lease, and then writes the routes.
     async fn write_changes(
         &mut self,
         snapshot: Arc<Snapshot>,
-        status: &Status,
         door: Door,
         lease: LeaseId,
         due: bool,
@@ -294,13 +293,7 @@ impl ContainerWriter {
         let own: Records = own.map(|(key, record)| (key.clone(), record.clone())).collect();
         self.unhealthy.follow(&snapshot, records);
 
-        let containers = Containers {
-            records: records.values().collect(),
-            own: lease,
-            expiring_leases: &self.expiring_leases,
-            stopped,
-        };
-        let routes = self.plan_routes(&snapshot, stored_routes, &containers, status);
+        let routes = self.plan_routes(&snapshot, records, stored_routes, stopped, lease);
 
         let served = self.served.borrow().clone().unwrap_or_default();
         let admitted =
@@ -340,20 +333,27 @@ impl ContainerWriter {
     fn plan_routes(
         &self,
         snapshot: &Snapshot,
+        records: &Records,
         stored_routes: &StoredRoutes,
-        containers: &Containers<'_>,
-        status: &Status,
+        stopped: &Stopped,
+        lease: LeaseId,
     ) -> Vec<RouteWrite> {
         let served = self.cache.state();
+        let containers = Containers {
+            records: records.values().collect(),
+            stored_routes,
+            served: &served.routes,
+            own: lease,
+            expiring_leases: &self.expiring_leases,
+        };
+
         let lag = level::lag(&self.store);
-        let (mut routes, mut conflicts) =
-            plan(snapshot, (stored_routes, &served), containers, lag.as_ref(), &mut self.built.lock());
-        change::keep_inherited(&mut routes, SOURCE_PREFIX, snapshot, &served);
-        if status.members.len() > 1 {
-            conflicts.extend(unreachable_containers(snapshot, containers));
+        let mut plan = plan(snapshot, &containers, &served, stopped, lag.as_ref(), &mut self.built.lock());
+        if self.store.status().members.len() > 1 {
+            plan.conflicts.extend(unreachable_containers(snapshot, &containers));
         }
-        tell(&self.conflicts, conflicts);
-        routes
+        tell(&self.conflicts, plan.conflicts);
+        plan.changes
     }
 }
 
@@ -421,15 +421,16 @@ async fn expiring_leases(
     expiring_leases
 }
 
-/// The containers in the store, as one node sees them.
+/// The containers and the routes in the store, as one node sees them.
 struct Containers<'a> {
     records: Vec<&'a Record>,
+    stored_routes: &'a StoredRoutes,
+    /// Has the content of other writers' routes too.
+    served: &'a Routes,
     /// Its lease.
     own: LeaseId,
     /// The leases of nodes that are gone.
     expiring_leases: &'a BTreeSet<LeaseId>,
-    /// The routes that may be replaced.
-    stopped: &'a Stopped,
 }
 
 impl Containers<'_> {
@@ -448,8 +449,10 @@ impl Containers<'_> {
 
     /// Whether this node takes over a route: the other node's container that it was written for is gone, and the
     /// service has a container on this node.
-    fn should_take_over(&self, stored: &Stored, service: &str, origin: &str) -> bool {
+    fn should_take_over(&self, stored: &Stored, desired: &DesiredRule<'_>) -> bool {
         let Some(writer) = stored.lease else { return false };
+        let service = desired.service;
+        let origin = &desired.rule.to_string();
         let is_gone = || {
             self.expiring_leases.contains(&writer) || self.leases(service, origin).all(|lease| lease != Some(writer))
         };
@@ -458,74 +461,34 @@ impl Containers<'_> {
     }
 }
 
-/// What to write so that the routes of this node's containers are there, and no others on its lease. `served` has the
-/// routes of other writers too.
-fn plan(
-    snapshot: &Snapshot,
-    (stored_routes, served): (&StoredRoutes, &routes::State),
-    containers: &Containers<'_>,
-    lag: Option<&level::Lag>,
-    built: &mut BuiltRules,
-) -> (Vec<RouteWrite>, Vec<Conflict>) {
-    let own = || stored_routes.iter().filter(|(_, stored)| stored.lease == Some(containers.own));
-    let stored_rules: StoredRules<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
-    let mut desired_rules = DesiredRules::reusing(built, SOURCE_PREFIX, snapshot, &stored_rules);
-    let of_other_writer = |key: &Key| {
-        let stored = stored_routes.get(key).filter(|stored| stored.lease != Some(containers.own))?;
-        served.routes.get(key).filter(|served| served.revision == stored.revision).and_then(routes::Stored::route)
-    };
-    desired_rules.apply_policies(&served.table);
-    desired_rules.protect_holders(of_other_writer);
-    if let Some(lag) = lag {
-        level::withhold_unsupported(&mut desired_rules, lag);
+/// A node owns the routes on its lease.
+impl Ownership for Containers<'_> {
+    const SOURCE: &'static str = SOURCE_PREFIX;
+
+    fn own(&self) -> impl Iterator<Item = (&Key, Version<'_>)> {
+        let own = self.stored_routes.iter().filter(|(_, stored)| stored.lease == Some(self.own));
+        own.map(|(key, stored)| (key, (stored.revision, stored.route.as_ref())))
     }
 
-    let mut changes = Vec::new();
-    for (key, stored) in own() {
-        let rule = key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default();
-        let service = stored.service().unwrap_or_default();
-        // Another node that leads requests there will say so itself.
-        if !desired_rules.keeps(key, service) && !containers.run_on_other_nodes(service, rule) {
-            let restricts_access = stored.route.as_ref().is_none_or(Route::restricts_access);
-            changes.push(RouteWrite::Delete { key: key.clone(), seen: stored.revision, restricts_access });
+    fn foreign(&self, key: &Key) -> Option<Version<'_>> {
+        let stored = self.stored_routes.get(key).filter(|stored| stored.lease != Some(self.own))?;
+        let served = self.served.get(key).filter(|served| served.revision == stored.revision);
+        Some((stored.revision, served.and_then(|served| served.route())))
+    }
+
+    fn rival(&self, key: &Key, desired: &DesiredRule<'_>) -> Rival {
+        match self.stored_routes.get(key) {
+            Some(stored) if self.should_take_over(stored, desired) => Rival::Replaceable,
+            Some(Stored { route: Some(route), .. }) if would_expose(route, desired) => Rival::Replaceable,
+            Some(Stored { route: Some(route), .. }) if *route == desired.route => Rival::Equal,
+            _ => Rival::Conflicting(desired.conflict("another route already has this origin").lost()),
         }
     }
 
-    let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
-    for (key, desired) in desired_rules.granted {
-        let seen = match stored_routes.get(&key) {
-            None => None,
-            Some(stored) => {
-                let is_own = stored.lease == Some(containers.own);
-                let is_same = stored.route.as_ref() == Some(&desired.route);
-                if !is_own && desired_rules.stopped.contains(desired.service) {
-                    continue;
-                }
-                let takes_over = || {
-                    containers.stopped.has_route(&key, stored.revision)
-                        || of_other_writer(&key)
-                            .is_some_and(|stored| kept::yields_to(stored, &desired.route, &desired.rule, &served.table))
-                        || containers.should_take_over(stored, desired.service, &desired.rule.to_string())
-                };
-                match is_own || takes_over() || stored.would_expose(&desired) {
-                    true if !(is_own && is_same) => Some(stored.revision),
-                    false if !is_same => {
-                        let conflict = of_other_writer(&key).and_then(|stored| desired.conflict_with_kept(stored));
-                        conflicts.push(
-                            conflict
-                                .unwrap_or_else(|| desired.conflict("another route already has this origin").lost()),
-                        );
-                        continue;
-                    }
-                    _ => continue,
-                }
-            }
-        };
-        changes.push(RouteWrite::Put { key, route: desired.route.into(), seen });
+    /// Another node that leads requests there will say so itself.
+    fn is_used_elsewhere(&self, key: &Key, service: &str) -> bool {
+        self.run_on_other_nodes(service, key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default())
     }
-
-    changes.sort_by_key(RouteWrite::order);
-    (changes, conflicts)
 }
 
 /// Warns of containers that other nodes cannot reach, although they serve the routes and have no local container.

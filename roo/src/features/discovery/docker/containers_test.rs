@@ -19,14 +19,22 @@ fn plan(
     own: LeaseId,
     there: &[&Record],
 ) -> (Vec<RouteWrite>, Vec<Conflict>) {
-    let expiring_leases = BTreeSet::new();
-    super::plan(
-        snapshot,
-        (stored_routes, &routes::State::default()),
-        &Containers { records: there.to_vec(), own, expiring_leases: &expiring_leases, stopped: &Stopped::default() },
-        None,
-        &mut BuiltRules::default(),
-    )
+    plan_beside(&BTreeSet::new(), snapshot, stored_routes, own, there)
+}
+
+fn plan_beside(
+    expiring_leases: &BTreeSet<LeaseId>,
+    snapshot: &Snapshot,
+    stored_routes: &StoredRoutes,
+    own: LeaseId,
+    there: &[&Record],
+) -> (Vec<RouteWrite>, Vec<Conflict>) {
+    let state = crate::features::routes::State::default();
+    let served = &state.routes;
+    let containers = Containers { records: there.to_vec(), stored_routes, served, own, expiring_leases };
+    let built = &mut BuiltRules::default();
+    let plan = super::plan(snapshot, &containers, &state, &Stopped::default(), None, built);
+    (plan.changes, plan.conflicts)
 }
 
 fn snapshot(hosts: &str) -> Snapshot {
@@ -98,21 +106,8 @@ fn who_has_the_container_too_inherits_the_route_of_one_that_has_left() {
     assert_eq!(taken(&[&own]), 1);
     assert_eq!(taken(&[]), 0, "nobody has one: they would take it from each other for ever");
     let expiring_leases = BTreeSet::from([OTHERS]);
-    let stopped = Stopped::default();
-    let containers =
-        Containers { records: vec![&own, &same], own: MINE, expiring_leases: &expiring_leases, stopped: &stopped };
-    assert_eq!(
-        super::plan(
-            &snapshot("a.example"),
-            (&stored_routes, &routes::State::default()),
-            &containers,
-            None,
-            &mut BuiltRules::default()
-        )
-        .0
-        .len(),
-        1
-    );
+    let (changes, _) = plan_beside(&expiring_leases, &snapshot("a.example"), &stored_routes, MINE, &[&own, &same]);
+    assert_eq!(changes.len(), 1);
 }
 
 #[test]

@@ -118,7 +118,7 @@ impl SwarmState {
         let plan = match rescan || !self.store.status().is_ready() {
             true => {
                 let lag = level::lag(&self.store);
-                plan::plan(&snapshot, routes, &served.table, &stopped, lag.as_ref(), &mut BuiltRules::default())
+                plan::plan(&snapshot, routes, &served, &stopped, lag.as_ref(), &mut BuiltRules::default())
             }
             false => plan::Plan { changes: Vec::new(), conflicts: self.conflicts.borrow().clone() },
         };

@@ -12,7 +12,7 @@ use super::desired_rules::{DesiredRules, StoredRules, service_of};
 use super::document::BuiltRules;
 use super::instances::{self, Door};
 use super::origins::{self, Near};
-use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, level, plan};
+use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, containers, level, plan};
 use crate::features::routes::stopped::Stopped;
 use crate::features::routes::{self, LocalOverrides, Routes};
 
@@ -49,8 +49,7 @@ impl Local {
         let snapshot = self.services.as_ref().filter(|_| self.is_manager())?;
         let lag = level::lag(store);
         let built = &mut BuiltRules::default();
-        let mut changes = plan::plan(snapshot, routes, &served.table, &Stopped::default(), lag.as_ref(), built).changes;
-        super::change::keep_inherited(&mut changes, super::SOURCE_PREFIX, snapshot, served);
+        let changes = plan::plan(snapshot, routes, served, &Stopped::default(), lag.as_ref(), built).changes;
 
         let rules = changes.into_iter().map(|change| match change {
             RouteWrite::Put { key, route, .. } | RouteWrite::Keep { key, route, .. } => (key, Some(*route)),
@@ -82,8 +81,7 @@ impl Local {
             let Some(route) = stored_rules.get(key) else { return !routes.contains_key(key) };
             let (holder, rule) = (service_of(PLAIN_SOURCE_PREFIX, route).unwrap_or_default(), desired.rule.to_string());
             // A rule that another node's container relies on may only gain a guard.
-            let adds_guard = holder == desired.service && desired.route.restricts_access() && !route.restricts_access();
-            adds_guard
+            containers::would_expose(route, desired)
                 || !remote().any(|it| it.service.as_str().eq_ignore_ascii_case(holder) && origins::may_serve(it, &rule))
         });
         Some(desired_rules.granted.into_iter().map(|(key, desired)| (key, Some(desired.route))).collect())

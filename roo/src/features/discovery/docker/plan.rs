@@ -1,22 +1,57 @@
-//! The difference between what the labels say and what the store says. Pure.
+//! The difference between what the labels say and what the store says, for both writers. Pure.
+
+use std::collections::BTreeMap;
 
 use roo_docker::Snapshot;
-use roo_proxy::RouteTable;
+use roo_kv::{Key, Revision};
 use roo_route::{Route, ShellWord};
 use tokio::sync::watch;
 
-use super::change::RouteWrite;
-use super::desired_rules::{self, Conflict, DesiredRules, StoredRules};
+use super::change::{self, RouteWrite};
+use super::desired_rules::{self, Conflict, DesiredRule, DesiredRules, StoredRules};
 use super::document::BuiltRules;
 use super::{SOURCE_PREFIX, containers, level};
 use crate::features::routes::stopped::Stopped;
-use crate::features::routes::{Routes, kept};
+use crate::features::routes::{self, Routes, kept};
+
+const UNREADABLE: &str = "this node cannot parse the stored route with this origin, and leaves it unchanged";
 
 /// What to write so that the store says what the labels say.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
     pub(super) changes: Vec<RouteWrite>,
     pub(super) conflicts: Vec<Conflict>,
+}
+
+/// The revision of a stored route, and the route if this node can read it.
+pub(super) type Version<'a> = (Revision, Option<&'a Route>);
+
+/// The stored routes, as one writer sees them.
+pub(super) trait Ownership {
+    /// Begins the `source` of the writer's routes.
+    const SOURCE: &str;
+
+    fn own(&self) -> impl Iterator<Item = (&Key, Version<'_>)>;
+
+    /// The route of another writer under `key`.
+    fn foreign(&self, key: &Key) -> Option<Version<'_>>;
+
+    /// What that route means for `desired`.
+    fn rival(&self, key: &Key, desired: &DesiredRule<'_>) -> Rival;
+
+    /// Whether an own route must stay although no label asks for it.
+    fn is_used_elsewhere(&self, _key: &Key, _service: &str) -> bool {
+        false
+    }
+}
+
+/// The route of another writer, under a key that labels ask for.
+pub(super) enum Rival {
+    /// Perhaps a newer node understands it.
+    Unreadable,
+    Replaceable,
+    Equal,
+    Conflicting(Conflict),
 }
 
 /// Tells of what can't be followed: in the log what is new.
@@ -35,73 +70,87 @@ pub(super) fn tell(sender: &watch::Sender<Vec<Conflict>>, conflicts: Vec<Conflic
     });
 }
 
-/// Compares labels and store. `table` has the policies. Rules above the feature level of `lag` are held back.
-pub(super) fn plan(
+/// Compares labels and store. `served` has the policies. Rules above the feature level of `lag` are held back.
+pub(super) fn plan<O: Ownership>(
     snapshot: &Snapshot,
-    current: &Routes,
-    table: &RouteTable,
+    stored: &O,
+    served: &routes::State,
     stopped: &Stopped,
     lag: Option<&level::Lag>,
     built: &mut BuiltRules,
 ) -> Plan {
-    let understood = current.iter().filter_map(|(key, stored)| Some((key, stored.route()?)));
-    let stored_rules: StoredRules<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
-    let mut desired_rules = DesiredRules::reusing(built, SOURCE_PREFIX, snapshot, &stored_rules);
+    let table = &served.table;
+    let own: BTreeMap<&Key, Version<'_>> = stored.own().collect();
+    let stored_rules: StoredRules<'_> = own.iter().filter_map(|(key, (_, route))| Some((*key, (*route)?))).collect();
+    let mut desired_rules = DesiredRules::reusing(built, O::SOURCE, snapshot, &stored_rules);
     desired_rules.apply_policies(table);
-    desired_rules.protect_holders(|key| current.get(key)?.route().filter(|route| service_of(route).is_none()));
+    desired_rules.protect_holders(|key| stored.foreign(key)?.1);
     if let Some(lag) = lag {
         level::withhold_unsupported(&mut desired_rules, lag);
     }
+
     let mut changes = Vec::new();
-    for (key, route) in &stored_rules {
-        if let (Some(service), Some(stored)) = (service_of(route), current.get(*key))
-            && !desired_rules.keeps(key, service)
-        {
-            let (key, restricts_access) = ((*key).clone(), route.restricts_access());
-            changes.push(RouteWrite::Delete { key, seen: stored.revision, restricts_access });
+    for (&key, &(seen, route)) in &own {
+        let service = route.and_then(|route| desired_rules::service_of(O::SOURCE, route)).unwrap_or_default();
+        if !desired_rules.keeps(key, service) && !stored.is_used_elsewhere(key, service) {
+            let restricts_access = route.is_none_or(Route::restricts_access);
+            changes.push(RouteWrite::Delete { key: key.clone(), seen, restricts_access });
         }
     }
+
     let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
     for (key, desired) in desired_rules.granted {
-        let stored = current.get(&key);
-        let is_vacant = stored.is_some_and(|stored| {
-            stopped.has_route(&key, stored.revision)
-                || stored.route().is_some_and(|it| kept::yields_to(it, &desired.route, &desired.rule, table))
-        });
-        match stored.map(|stored| &stored.parsed) {
-            Some(Ok((_, present)))
-                if service_of(present).is_none() && desired_rules.stopped.contains(desired.service) => {}
-            Some(Ok((_, present))) if !is_vacant && let Some(conflict) = desired.conflict_with_kept(present) => {
-                conflicts.push(conflict);
-            }
-            Some(Ok((_, present))) if is_of_container(present) && !is_vacant => {
-                let conflict = desired.conflict("a standalone container has this origin").lost();
-                conflicts.push(conflict.with_fix("remove the label from one of the two"));
-            }
-            Some(Ok((_, present))) if service_of(present).is_none() && !is_vacant => {
-                let fix = format!("remove it with `roo route rm {}` to use the label", ShellWord(&desired.rule));
-                conflicts.push(desired.conflict("a manual route already has this origin").lost().with_fix(fix));
-            }
-            // Perhaps a newer node understands it.
-            Some(Err(_)) => conflicts.push(
-                desired
-                    .conflict("this node cannot parse the stored route with this origin, and leaves it unchanged")
-                    .lost(),
-            ),
-            Some(Ok((_, present))) if *present == desired.route => {}
-            _ => changes.push(RouteWrite::Put {
-                key,
-                route: desired.route.into(),
-                seen: stored.map(|stored| stored.revision),
-            }),
+        let foreign = stored.foreign(&key);
+        let is_due = match foreign {
+            None => Ok(stored_rules.get(&key) != Some(&&desired.route)),
+            Some((seen, route)) => match stored.rival(&key, &desired) {
+                Rival::Unreadable => Err(desired.conflict(UNREADABLE).lost()),
+                _ if desired_rules.stopped.contains(desired.service) => Ok(false),
+                _ if stopped.has_route(&key, seen) => Ok(true),
+                _ if route.is_some_and(|it| kept::yields_to(it, &desired.route, &desired.rule, table)) => Ok(true),
+                Rival::Replaceable => Ok(true),
+                Rival::Equal => Ok(false),
+                Rival::Conflicting(other) => Err(route.and_then(|it| desired.conflict_with_kept(it)).unwrap_or(other)),
+            },
+        };
+
+        let seen = foreign.or(own.get(&key).copied()).map(|(seen, _)| seen);
+        match is_due {
+            Ok(true) => changes.push(RouteWrite::Put { key, route: desired.route.into(), seen }),
+            Ok(false) => {}
+            Err(conflict) => conflicts.push(conflict),
         }
     }
+
     changes.sort_by_key(RouteWrite::order);
+    change::keep_inherited(&mut changes, O::SOURCE, snapshot, served);
     Plan { changes, conflicts }
 }
 
-fn is_of_container(route: &Route) -> bool {
-    route.source.as_deref().is_some_and(|source| source.starts_with(containers::SOURCE_PREFIX))
+/// The writer for Swarm services owns all routes that have their `source`.
+impl Ownership for Routes {
+    const SOURCE: &str = SOURCE_PREFIX;
+
+    fn own(&self) -> impl Iterator<Item = (&Key, Version<'_>)> {
+        let all = self.iter().map(|(key, stored)| (key, (stored.revision, stored.route())));
+        all.filter(|(_, (_, route))| route.and_then(service_of).is_some())
+    }
+
+    fn foreign(&self, key: &Key) -> Option<Version<'_>> {
+        let stored = self.get(key).filter(|stored| stored.route().and_then(service_of).is_none())?;
+        Some((stored.revision, stored.route()))
+    }
+
+    fn rival(&self, key: &Key, desired: &DesiredRule<'_>) -> Rival {
+        let Some(source) = self.get(key).and_then(|stored| stored.source()) else { return Rival::Unreadable };
+        let (cause, fix) = if source.starts_with(containers::SOURCE_PREFIX) {
+            ("a standalone container has this origin", "remove the label from one of the two".to_owned())
+        } else {
+            let fix = format!("remove it with `roo route rm {}` to use the label", ShellWord(&desired.rule));
+            ("a manual route already has this origin", fix)
+        };
+        Rival::Conflicting(desired.conflict(cause).lost().with_fix(fix))
+    }
 }
 
 /// The service whose labels a route comes from.
@@ -124,7 +173,7 @@ mod tests {
     }
 
     fn plan_reusing(built: &mut BuiltRules, snapshot: &Snapshot, current: &Routes) -> Plan {
-        super::plan(snapshot, current, &RouteTable::default(), &Stopped::default(), None, built)
+        super::plan(snapshot, current, &routes::State::default(), &Stopped::default(), None, built)
     }
 
     fn snapshot(routes: &[(&str, &str)]) -> Snapshot {

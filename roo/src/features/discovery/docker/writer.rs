@@ -10,7 +10,7 @@ use roo_kv::{Compare, Error, Key, LeaseId, Op, ReadLevel, Store, Watch};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::change::{self, RouteWrite};
+use super::change::RouteWrite;
 use super::desired_rules::Conflict;
 use super::destinations::Destinations;
 use super::document::BuiltRules;
@@ -249,8 +249,8 @@ impl Writer {
         self.lag = level::lag(&self.store);
         let served = self.served.state();
         self.policies_seen = served.revision_of_policies();
-        let Plan { mut changes, conflicts } = if is_watching {
-            plan(&self.seen, &current, &served.table, &self.stopped, self.lag.as_ref(), &mut self.built)
+        let Plan { changes, conflicts } = if is_watching {
+            plan(&self.seen, &current, &served, &self.stopped, self.lag.as_ref(), &mut self.built)
         } else {
             Plan::default()
         };
@@ -258,7 +258,6 @@ impl Writer {
         if is_watching || !matches!(self.seen.state, State::Unreachable { .. }) {
             tell(&self.conflicts, conflicts);
         }
-        change::keep_inherited(&mut changes, SOURCE_PREFIX, &self.seen, &served);
         self.changes = changes;
     }
 
