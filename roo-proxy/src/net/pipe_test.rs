@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::budget::Budget;
 use super::copy::Direction;
 use super::descriptors::reserve_descriptors_from;
-use super::pipe::Pipe;
+use super::pipe::{LARGE_PIPE_BYTES, LARGE_PIPES_MAX, PIPE_BYTES, Pipe};
 
 const READ_BYTES: usize = 256 * 1024;
 const LARGE_BYTES: usize = 32 << 20;
@@ -153,4 +153,31 @@ async fn http_bodies_leave_half_of_the_pipes_to_tcp_routes() {
     assert!(emptied.or_release().is_none());
     drop(bodies);
     assert_eq!(fill_bodies().len(), 2);
+}
+
+#[tokio::test]
+async fn only_some_pipes_grow_and_only_for_large_reads() {
+    if has_run_in_child("only_some_pipes_grow") {
+        return;
+    }
+    // Enough for 32 pipes.
+    reserve_descriptors_from(8192);
+    let (sender, from) = connection().await;
+    let fill = async |size| {
+        sender.writable().await.unwrap();
+        assert_eq!(sender.try_write(&[0]).unwrap(), 1);
+        assert_eq!(from.peek(&mut [0]).await.unwrap(), 1);
+        Pipe::fill(&from, size).unwrap().unwrap()
+    };
+    assert_eq!(fill(PIPE_BYTES).await.capacity().unwrap(), PIPE_BYTES);
+
+    let mut pipes = Vec::new();
+    for _ in 0..LARGE_PIPES_MAX {
+        pipes.push(fill(LARGE_PIPE_BYTES).await);
+    }
+    assert!(pipes.iter().all(|pipe| pipe.capacity().unwrap() == LARGE_PIPE_BYTES));
+    assert_eq!(fill(LARGE_PIPE_BYTES).await.capacity().unwrap(), PIPE_BYTES);
+
+    drop(pipes.pop());
+    assert_eq!(fill(LARGE_PIPE_BYTES).await.capacity().unwrap(), LARGE_PIPE_BYTES);
 }

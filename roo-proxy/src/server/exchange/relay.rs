@@ -17,7 +17,7 @@ use crate::net::deadline::Phase;
 use crate::net::fairness::{TRANSFER_TURN_BYTES, ZERO_COPY_TURN_BYTES, yield_to_sockets};
 use crate::net::idle_timeouts::Patience;
 use crate::net::keepalive;
-use crate::net::pipe::{Pipe, ZERO_COPY_BYTES_MIN};
+use crate::net::pipe::{LARGE_PIPE_BYTES, Pipe, ZERO_COPY_BYTES_MIN};
 use crate::net::stream::Wire;
 use crate::pipeline::TransformedBody;
 use crate::router::Entry;
@@ -405,7 +405,7 @@ impl Relay {
                     // Reads grow with what the client has taken.
                     let proven = (connection.activity.bytes().1 / 2).max(2 * BUFFER_BYTES as u64);
                     self.room = buffers.room(self.expected_bytes().min(client.read_bytes_max()).min(proven));
-                    if self.room >= ZERO_COPY_BYTES_MIN && self.fill_pipe(client)? {
+                    if self.room >= ZERO_COPY_BYTES_MIN && self.fill_pipe(client, proven)? {
                         // A slow client must not hold the empty buffer beside the pipe.
                         buffers.give(std::mem::take(&mut self.upstream.input));
                         continue;
@@ -435,12 +435,12 @@ impl Relay {
         self.body.expects()
     }
 
-    /// Takes the next bytes by `splice`, if both connections allow that. `false` if they must be read instead.
-    fn fill_pipe(&mut self, client: &mut impl Responder) -> Result<bool, Abort> {
+    /// Takes up to `bytes_max` bytes by `splice`, if both connections allow that. `false` if they must be read instead.
+    fn fill_pipe(&mut self, client: &mut impl Responder, bytes_max: u64) -> Result<bool, Abort> {
         if !matches!(self.kind.framing, Framing::Length(_)) || self.upstream.spool.is_some() {
             return Ok(false);
         }
-        let size = client.zero_copy_bytes(self.body.expects()).min(self.room);
+        let size = client.zero_copy_bytes(self.body.expects()).min(bytes_max.min(LARGE_PIPE_BYTES as u64) as usize);
         let Some(stream) = self.upstream.stream.plain().filter(|_| size > 0) else { return Ok(false) };
 
         self.pipe = stream.fill_pipe(size).map_err(|_| Abort::Truncated(None))?;
