@@ -5,8 +5,10 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use http::Method;
 
-use crate::support::cluster::Start;
+use crate::support::api::{request, send};
+use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
@@ -49,6 +51,23 @@ async fn an_idle_single_node_wakes_rarely() -> Result<()> {
     node.ready().await?;
     let upstream = Upstream::saying("idle").await?;
     node.route("idle.localhost:http", &upstream.url()).await?;
+    wait_until_asleep(&node, &LIMITS).await
+}
+
+#[tokio::test]
+async fn an_application_that_is_down_does_not_keep_the_node_awake() -> Result<()> {
+    let context = Context::new();
+    let start = Start::new(&context, "node").environment("TOKIO_WORKER_THREADS", "2");
+    let node = start.spawn().await?;
+    node.ready().await?;
+    node.route("down.localhost:http", r#"{"to": "127.0.0.1:1", "fail_fast": true}"#).await?;
+    assert_eq!(send(node.http, request(Method::GET, "down.localhost", "/", "")).await?.status, 502);
+
+    // The tests of the application cost a few wake-ups of the worker.
+    wait_until_asleep(&node, &[("roo-proxy", 8.0)]).await
+}
+
+async fn wait_until_asleep(node: &Node, limits: &[(&str, f64)]) -> Result<()> {
     let process = node.process.id().context("the node has exited")?;
 
     until("the node wakes rarely", async || {
@@ -58,9 +77,9 @@ async fn an_idle_single_node_wakes_rarely() -> Result<()> {
         let after = switches(process)?;
         let seconds = began.elapsed().as_secs_f64();
 
-        for (prefix, limit) in LIMITS {
+        for (prefix, limit) in limits {
             let rate = wake_ups(&before, &after, prefix) as f64 / seconds;
-            ensure!(rate <= limit, "the threads `{prefix}*` wake {rate:.1} times a second, expected at most {limit}");
+            ensure!(rate <= *limit, "the threads `{prefix}*` wake {rate:.1} times a second, expected at most {limit}");
         }
         Ok(())
     })

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::probe::{Probes, Target};
@@ -29,6 +29,8 @@ use crate::worker::probes::ProbeRequest;
 
 /// Between two rounds.
 const TICK: Duration = Duration::from_millis(100);
+/// The same while no attempt is due, as for an application that has been down for long.
+const TICK_MAX: Duration = Duration::from_secs(1);
 /// The pause between two attempts is this fraction of the time since the first, up to [`PAUSE_MAX`].
 const PAUSE_DIVISOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -102,15 +104,18 @@ pub(crate) async fn run(worker: Rc<Worker>) {
         if has_changed {
             prober.watch_tasks();
         }
-        prober.round();
+        let earliest = Instant::now() + TICK;
+        let pause = prober.round();
 
-        sleep(TICK).await;
-        has_changed = tokio::select! {
-            biased;
-            Ok(()) = changes.changed() => true,
-            () = std::future::ready(()), if !prober.watched.is_empty() => false,
-            () = worker.shared.probes.arrived.notified() => false,
-        };
+        tokio::select! {
+            Ok(()) = changes.changed() => changes.mark_changed(),
+            () = sleep(pause), if !prober.watched.is_empty() => {}
+            () = worker.shared.probes.arrived.notified() => {}
+        }
+        if Instant::now() < earliest {
+            sleep_until(earliest).await;
+        }
+        has_changed = changes.borrow_and_update().has_changed();
     }
 }
 
@@ -125,11 +130,13 @@ impl Prober {
         }
     }
 
-    /// Starts the attempts that are due, and forgets the routes whose instances are all ready.
-    fn round(&mut self) {
+    /// Starts the attempts that are due, and forgets the routes whose instances are all ready. Returns the time until the
+    /// next round.
+    fn round(&mut self) -> Duration {
         let worker = &self.worker;
         let now = Instant::now();
         let mut probes = Probes::default();
+        let mut pause = TICK_MAX;
 
         self.watched.retain(|_, entry| {
             if !worker.shared.routes.load().is_current(entry) {
@@ -140,13 +147,20 @@ impl Prober {
             let group = entry.upstreams.group();
             let mut is_watched = false;
             for member in group.iter().flat_map(|group| &group.members).filter(|member| member.is_wanted()) {
-                // One that has just become ready gets its share in the next round.
-                is_watched |= member.readiness == Readiness::Pending;
                 if probe::is_needed(worker, entry, member, now) {
                     is_watched = true;
-                    if is_due(entry, member, now) {
-                        probes.add(entry, member);
+                    if member.is_task {
+                        // A deployment waits for it.
+                        pause = TICK;
                     }
+                    match time_until_due(entry, member, now) {
+                        Duration::ZERO => probes.add(entry, member),
+                        time => pause = pause.min(time),
+                    }
+                } else if member.readiness == Readiness::Pending {
+                    // One that has just become ready gets its share in the next round.
+                    is_watched = true;
+                    pause = TICK;
                 }
             }
             is_watched
@@ -165,15 +179,21 @@ impl Prober {
                     probe.run(&worker).await;
                 })));
             }
+
+            // The result of a running attempt may give an instance its share.
+            let is_running = attempts.last.as_ref().is_some_and(|attempt| !attempt.is_finished());
+            pause = pause.min(if is_running { TICK } else { attempts.next - now });
             self.attempts.insert(target, attempts);
         }
+        pause.max(TICK)
     }
 }
 
-fn is_due(entry: &Entry, member: &Member, now: Instant) -> bool {
+/// Zero if the member should be tested now.
+fn time_until_due(entry: &Entry, member: &Member, now: Instant) -> Duration {
     let instance = &member.instance;
     if probe::is_bypassed(entry, instance) {
-        return true;
+        return Duration::ZERO;
     }
 
     // A health check of the same port makes the first connection.
@@ -181,5 +201,8 @@ fn is_due(entry: &Entry, member: &Member, now: Instant) -> bool {
     let is_left_to_check = is_checked && !instance.is_unreachable(now);
     // During a restart, the waiting requests connect.
     let is_left_to_requests = !member.is_task && entry.upstreams.is_restarting(now);
-    !is_left_to_check && !is_left_to_requests && instance.out(now).is_none_or(|out| out.left.is_zero())
+    if is_left_to_check || is_left_to_requests {
+        return TICK;
+    }
+    instance.out(now).map_or(Duration::ZERO, |out| out.left)
 }

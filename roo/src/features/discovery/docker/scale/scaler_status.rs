@@ -173,7 +173,6 @@ impl ScalerStatus {
     }
 
     async fn run(self) {
-        let mut sweep = tokio::time::interval(EXPIRY / 6);
         loop {
             tokio::select! {
                 () = self.control.request_held() => {
@@ -182,7 +181,7 @@ impl ScalerStatus {
                     task::spawn(async move { store.call_all(WAKE, Bytes::new(), CALL_TIMEOUT).await });
                     sleep(WAKE_INTERVAL).await;
                 }
-                _ = sweep.tick() => self.change(|all| all.retain(|_, (at, _)| at.elapsed() < EXPIRY)),
+                () = task::tick(EXPIRY / 6) => self.change(|all| all.retain(|_, (at, _)| at.elapsed() < EXPIRY)),
             }
         }
     }
