@@ -37,7 +37,7 @@ pub fn is_served(path: &str) -> bool {
     let is_name = |name: &str| {
         !name.is_empty()
             && (!name.starts_with('.') || name == ".well-known")
-            && !name.contains(|c: char| c == '\\' || c.is_ascii_control())
+            && !name.bytes().any(|byte| byte == b'\\' || byte.is_ascii_control())
     };
     path.len() <= PATH_BYTES_MAX && path.split('/').all(is_name)
 }
@@ -53,7 +53,7 @@ pub fn is_hidden_target(real_path: &str) -> bool {
 /// `None` unless it [is served](is_served). Nothing is normalized, so percent-encoding is the only way to spell a path differently.
 pub fn requested(path: &str) -> Option<Cow<'_, str>> {
     let path = path.strip_prefix('/')?;
-    let decoded = percent_decode_str(path).decode_utf8().ok()?;
+    let decoded = if path.contains('%') { percent_decode_str(path).decode_utf8().ok()? } else { path.into() };
     let has_encoded_slash = decoded.len() < path.len() && decoded.matches('/').count() > path.matches('/').count();
     let is_valid = decoded.is_empty() || is_served(decoded.strip_suffix('/').unwrap_or(&decoded));
     (is_valid && !has_encoded_slash).then_some(decoded)

@@ -279,5 +279,10 @@ pub(crate) fn response_key(resource: &Resource) -> Vec<u8> {
 }
 
 fn resource_key(host: &str, path: &str) -> Vec<u8> {
-    [&b"u"[..], host.as_bytes(), b" ", path.as_bytes()].concat()
+    let mut key = Vec::with_capacity(host.len() + path.len() + 2);
+    key.push(b'u');
+    key.extend(host.as_bytes());
+    key.push(b' ');
+    key.extend(path.as_bytes());
+    key
 }

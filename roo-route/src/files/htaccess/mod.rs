@@ -272,7 +272,9 @@ fn denial_by_rewrite(for_file: &Request<'_>, front_url: Option<&Request<'_>>) ->
 
 /// The path of a request as Apache tests it: decoded, with merged slashes, and without `.` and `..` segments.
 pub fn url_path(path: &str) -> Cow<'_, str> {
-    if !path.contains('%') && !path.contains("//") && !path.contains("/.") {
+    // For a short path, this is several times faster than `contains` with a string.
+    let has_odd_segment = path.as_bytes().array_windows().any(|pair| matches!(pair, b"//" | b"/."));
+    if !has_odd_segment && !path.contains('%') {
         return path.into();
     }
 

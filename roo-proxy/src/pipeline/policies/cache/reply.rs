@@ -42,8 +42,13 @@ pub(super) struct Conditions {
 impl Conditions {
     pub(super) fn of(context: &RequestContext<'_>) -> Conditions {
         let value = |name: HeaderName| {
-            let values: Vec<_> = context.header(&name).collect();
-            (!values.is_empty()).then(|| values.join(&b','))
+            let mut values = context.header(&name);
+            let mut joined = values.next()?.to_vec();
+            for value in values {
+                joined.push(b',');
+                joined.extend(value);
+            }
+            Some(joined)
         };
         let range = value(RANGE).filter(|_| !context.request.is_head());
         Conditions {

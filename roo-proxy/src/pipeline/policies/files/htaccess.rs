@@ -91,7 +91,7 @@ impl Search<'_> {
             return Ok(self.judge(disk, file, FoundBy::Name(path_info)));
         }
 
-        let (above_url, existing) = disk.htaccess_files_of_url(requested).await?;
+        let (above_url, existing) = disk.htaccess_files_of_url(requested, &above).await?;
         let requested = RequestedPath { url: &url, located: Located { path: existing, above: &above_url } };
         let found_by = match role {
             Role::Index | Role::Listing => FoundBy::Index(requested),

@@ -261,6 +261,9 @@ async fn is_on_disk(search: &Search<'_>, directory: &str, name: &str) -> bool {
 
 /// Splits a path after its first segment that ends in `.php`. Both parts are still encoded.
 fn split_script(path: &str) -> Option<(&str, &str)> {
+    // Most permalinks have no dot, neither plain nor encoded.
+    memchr::memchr2(b'.', b'%', path.as_bytes())?;
+
     let mut start = 0;
     for segment in path.split('/') {
         if Cow::from(percent_decode_str(segment)).ends_with(SCRIPT_SUFFIX.as_bytes()) {

@@ -46,7 +46,7 @@ impl Disk {
         &self,
         path: &str,
     ) -> Result<Vec<FileAbove>, DiskError> {
-        let location = [&self.directory.path, path].concat();
+        let location = self.location(path);
         let top = self.directory.path.len();
 
         let mut files = Vec::new();
@@ -58,15 +58,17 @@ impl Disk {
     }
 
     /// The same for a path that may not exist. Also returns that path up to its first name that is no directory.
+    /// `above_other` has the files of any other path, which starts in the same directory.
     pub(in crate::pipeline::policies::files) async fn htaccess_files_of_url<'p>(
         &self,
         path: &'p str,
+        above_other: &[FileAbove],
     ) -> Result<(Vec<FileAbove>, &'p str), DiskError> {
-        let location = [&self.directory.path, path].concat();
+        let location = self.location(path);
         let top = self.directory.path.len();
 
-        let mut files = Vec::new();
-        for directory_bytes in directory_lengths(path) {
+        let mut files = Vec::from_iter(above_other.first().filter(|file| file.directory_bytes == 0).cloned());
+        for directory_bytes in directory_lengths(path).skip(1) {
             let known = match path[..directory_bytes].strip_suffix('/') {
                 Some(directory) if !may_be_opened(directory) => Known { is_missing: true, ..Known::default() },
                 _ => known(&location[..top + directory_bytes]).await?,
@@ -87,7 +89,8 @@ pub(in crate::pipeline::policies::files) fn directory_lengths(path: &str) -> imp
 
 /// A decoded URL may still have `..`, from `%2F..%2F`, which would lead out of the route's directory.
 fn may_be_opened(directory: &str) -> bool {
-    directory.rsplit('/').next().is_some_and(|name| !matches!(name, "" | "." | "..") && !name.contains('\0'))
+    let name = directory.as_bytes().rsplit(|&byte| byte == b'/').next().unwrap_or_default();
+    !matches!(name, b"" | b"." | b"..") && !name.contains(&0)
 }
 
 async fn known(directory: &str) -> Result<Known, DiskError> {

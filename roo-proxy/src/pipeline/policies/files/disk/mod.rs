@@ -200,9 +200,17 @@ impl Disk {
         }
     }
 
+    /// The absolute path. `concat` would take twice the instructions.
+    fn location(&self, path: &str) -> String {
+        let mut location = String::with_capacity(self.directory.path.len() + path.len());
+        location.push_str(&self.directory.path);
+        location.push_str(path);
+        location
+    }
+
     /// It needs no permission to read the file. For the empty path, it always fails if the directory is missing.
     pub(super) async fn kind(&self, shared: &Shared, path: &str) -> Result<Kind, DiskError> {
-        let location = [&self.directory.path, path].concat();
+        let location = self.location(path);
         let downloads = self.downloads(shared).await;
         match self.open_cached(shared, &location, downloads.as_deref(), OFlags::PATH) {
             Ok(Some(opened)) if !self.directory.refuses_link(path, opened.link.as_ref()) => Ok(opened.status.kind),
@@ -216,7 +224,7 @@ impl Disk {
 
     /// Where the links of a path lead, if it has any.
     pub(super) async fn link_target(&self, shared: &Shared, path: &str) -> Result<Option<LinkTarget>, DiskError> {
-        let location = [&self.directory.path, path].concat();
+        let location = self.location(path);
         match self.open_cached(shared, &location, None, OFlags::PATH) {
             Ok(found) => Ok(found.and_then(|opened| opened.link)),
             Err(WouldBlock) => Box::pin(self.on_thread(shared, path, Lookup::link_target)).await,
@@ -225,7 +233,7 @@ impl Disk {
 
     /// Also true for a link that is not followed, and for a path that cannot be looked up.
     pub(super) async fn may_exist(&self, shared: &Shared, path: &str) -> bool {
-        let location = [&self.directory.path, path].concat();
+        let location = self.location(path);
         match self.open_cached(shared, &location, None, OFlags::PATH) {
             Ok(found) => found.is_some(),
             Err(WouldBlock) => Box::pin(self.on_thread(shared, path, Lookup::exists)).await.unwrap_or(true),
@@ -234,7 +242,7 @@ impl Disk {
 
     /// Finds only a regular file that is not one of Roo's own.
     pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<FileLookup, DiskError> {
-        let location = [&self.directory.path, path].concat();
+        let location = self.location(path);
         let downloads = self.downloads(shared).await;
         if let Ok(found) = self.cached_file(shared, &location, downloads.as_deref()) {
             return Ok(found);
@@ -326,7 +334,8 @@ impl Disk {
         let (directory, path) = (Path::new(&self.directory.path), &location[self.directory.path.len()..]);
         if !self.directory.has_link.load(Ordering::Relaxed) {
             // A path without links and without `..` cannot leave the directory.
-            if !path.contains("..") && is_below_a_root(directory, roots) {
+            let has_two_dots = path.as_bytes().array_windows().any(|pair| pair == b"..");
+            if !has_two_dots && is_below_a_root(directory, roots) {
                 match open(CWD, Path::new(location), flags, WITHOUT_LINKS) {
                     Err(Errno::LOOP) => {}
                     opened => return Ok(Resolved { file: opened?, link: None, may_have_link: false }),
