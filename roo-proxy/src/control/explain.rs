@@ -124,7 +124,8 @@ impl Control {
 }
 
 pub(super) async fn forwarding(shared: &Shared, entry: &Entry) -> Forwarding {
-    let (route, timeouts) = (&entry.route, &shared.settings.load().timeouts);
+    let route = &entry.route;
+    let timeouts = &shared.settings.load().timeouts;
     let connect_timeout = route.connect_timeout.unwrap_or(timeouts.connect);
     let deadline = Instant::now() + connect_timeout;
     let group = group(shared, entry, deadline).await;

@@ -152,7 +152,8 @@ impl Monitor {
     }
 
     fn store_quota(&self) -> Option<Finding> {
-        let (used, quota) = (self.store.state_bytes(), self.settings.storable().store_bytes);
+        let used = self.store.state_bytes();
+        let quota = self.settings.storable().store_bytes;
         (used >= quota / 10 * 9).then(|| {
             let message = format!("the store holds {} MiB, and API writes stop at {} MiB", used >> 20, quota >> 20);
             let fix = "delete keys, or raise --store-bytes on all nodes if they have the memory";

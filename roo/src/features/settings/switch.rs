@@ -60,7 +60,8 @@ impl Switch {
     pub(crate) async fn commit(&self, Prepared { applied, proxy, export }: Prepared) {
         let is_first = !self.has_committed.swap(true, Ordering::Relaxed);
         let before = self.running.applied();
-        let (old, new) = (&before.config, applied.config.clone());
+        let old = &before.config;
+        let new = applied.config.clone();
 
         for warning in applied.warnings.iter().filter(|warning| !before.warnings.contains(warning)) {
             tracing::warn!("{warning}");

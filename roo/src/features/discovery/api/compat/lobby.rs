@@ -117,7 +117,8 @@ async fn resolve(State(compat): State<Compat>, rights: Rights, uri: Uri) -> Resu
 async fn prometheus(State(compat): State<Compat>, rights: Rights, name: InPath) -> Result<Response, ApiError> {
     let Path(name) = name.map_err(|_| ApiError::bad_request("bad-query", "the group name is not UTF-8 text"))?;
     compat.check_loaded()?;
-    let (snapshot, port) = (compat.snapshot(&rights), compat.dialects.lobby.node_exporter_port.get());
+    let snapshot = compat.snapshot(&rights);
+    let port = compat.dialects.lobby.node_exporter_port.get();
     let groups = snapshot.hosts().filter_map(|host| targets::of(host, &name, host.name.as_str(), port));
     Ok(json(
         &groups.map(|TargetGroup { targets, labels, .. }| LobbyTargetGroup { targets, labels }).collect::<Vec<_>>(),
