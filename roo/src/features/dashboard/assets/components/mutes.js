@@ -7,7 +7,7 @@ import { use } from "../lib/resources.js";
 import { isAdmin, mayWriteRoute } from "../lib/session.js";
 import { button, card, prose, time } from "./basics.js";
 import { openForm, report, showToast } from "./overlays.js";
-import { table } from "./table.js";
+import { paged, table } from "./table.js";
 
 const DURATIONS = [
   ["30m", "30 minutes"],
@@ -110,16 +110,18 @@ function nameOf({ kind, target, name }) {
   return kind === "node" ? `Node ${visible(name ?? target)}` : target;
 }
 
-/** Nothing unless something is muted. */
-export function mutesCard() {
-  const mutes = useMutes();
-  if (!mutes.length) return null;
-
-  const list = table(mutes, (mute) => mute.target, [
+/** @param {Api.Mute[]} mutes */
+function muteTable(mutes) {
+  return table(mutes, (mute) => mute.target, [
     ["Muted", nameOf, "grow"],
     ["Ends", ({ until }) => time(until)],
     ["By", ({ by }) => author(by) || NONE, "wide"],
     ["", unmuteButton, "number"],
   ]);
-  return card("Muted alerts", list);
+}
+
+/** Nothing unless something is muted. */
+export function mutesCard() {
+  const mutes = useMutes();
+  return mutes.length ? card("Muted alerts", paged(mutes, muteTable)) : null;
 }
