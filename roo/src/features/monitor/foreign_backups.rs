@@ -42,8 +42,11 @@ fn finding(ForeignBackup { cluster, path }: &ForeignBackup) -> Finding {
          cluster lacks, so no site is served yet"
     );
     let fix = format!(
-        "run `roo restore {}` on the node with that file. To start without its data, accept this finding, or move the backups away",
-        ShellWord(path.display())
+        "run `roo restore {}` on the node with that file. The node needs that cluster's secret: if it has another, first start \
+         it with an empty data directory and the old secret, which is in {} if Roo generated it. To start without the \
+         backup's data, accept this finding, or move the backups away",
+        ShellWord(path.display()),
+        ShellWord(path.with_added_extension("secret").display())
     );
     super::volumes::with_id(
         Finding::new(Check::Docker, Severity::Warning, message, fix).about(format!("backup/{cluster}")),

@@ -125,7 +125,10 @@ pub(super) fn denial(settings: &OidcSettings, claims: &Value) -> String {
         cause.push_str(" The provider has not verified your e-mail address.");
     }
     if !allow.domains.is_empty() && is_private_google_account(settings, claims) {
-        cause.push_str(" This is a private Google account, and allow.domains admits only those of a Google Workspace.");
+        // A session that began before the route had `allow.domains`, or under 0.13.0, lacks that claim too.
+        cause.push_str(
+            " This login names no Google Workspace, which allow.domains requires. If your account has one, log in again.",
+        );
     }
     let may_be_missing = |name: &str| name == "email_verified" || name == WORKSPACE && needs_workspace(settings);
     if let Some(name) = needed(settings).find(|name| !may_be_missing(name) && claim(claims, name).is_none()) {
