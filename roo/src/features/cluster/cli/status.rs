@@ -89,12 +89,20 @@ fn remote_labels<'a>(status: &Status, attention: &'a Findings) -> Vec<&'a Findin
     attention.findings.iter().filter(|it| it.check == Check::Label).filter(is_remote).collect()
 }
 
+fn mute_lines(mutes: &[Mute]) -> impl Iterator<Item = String> {
+    const SHOWN_MAX: usize = 10;
+
+    let shown = mutes.iter().take(SHOWN_MAX).map(|it| format!("alerts about {it} until {}, by {}", it.until.0, it.by));
+    let hidden = mutes.len().saturating_sub(SHOWN_MAX);
+    shown.chain((hidden > 0).then(|| format!("{hidden} more; `roo notify ls` lists all")))
+}
+
 /// The status as text. No value is shortened: some are messages with a fix.
 fn render(status: &Status, problems: &Problems, attention: &Findings, mutes: &[Mute]) -> String {
     let mut lines = overview_lines(status);
     lines.extend(problem_lines(status, problems, attention));
     lines.extend(error_lines(status, problems, attention));
-    lines.extend(mutes.iter().map(|it| ("muted", format!("alerts about {it} until {}, by {}", it.until.0, it.by))));
+    lines.extend(mute_lines(mutes).map(|line| ("muted", line)));
     let voters = output::counted(status.voters.len(), "voter");
     let learners = output::counted(status.learners.len(), "learner");
     lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
@@ -271,6 +279,15 @@ mod tests {
         );
         let node = json!({ "id": "00ab", "address": "a:1", "role": "voter", "state": "unreachable", "behind": 0 });
         assert_eq!(member(&serde_json::from_value(node).expect("a node")), "00ab  a:1  voter, unreachable");
+    }
+
+    #[test]
+    fn many_mutes_are_counted_and_not_listed() {
+        let mute = json!({ "kind": "host", "target": "shop.test", "until": "2030-01-01T00:00:00Z", "by": "root" });
+        let mutes: Vec<Mute> = serde_json::from_value(json!(vec![mute; 25])).expect("mutes");
+        let lines = Vec::from_iter(mute_lines(&mutes));
+        assert_eq!(lines[10..], ["15 more; `roo notify ls` lists all"]);
+        assert_eq!(mute_lines(&mutes[..10]).count(), 10);
     }
 
     #[test]
