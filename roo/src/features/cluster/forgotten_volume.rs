@@ -45,8 +45,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const FIX: &str = "`roo doctor` shows how to use that data. To start without it, run `roo restore FILE`, remove the volume or the backups, \
-                   or accept its finding with `roo doctor accept`";
+const FIX: &str = "use that data, as its own finding in `roo doctor` says, or restore a backup with `roo restore FILE`. To start \
+                   without it, remove the volume or the backups, or accept that finding with `roo doctor accept`";
 
 #[derive(Serialize, Deserialize)]
 struct PeerState {

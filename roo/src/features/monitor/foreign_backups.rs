@@ -43,8 +43,8 @@ fn finding(ForeignBackup { cluster, path }: &ForeignBackup) -> Finding {
     );
     let fix = format!(
         "run `roo restore {}` on the node with that file. The node needs that cluster's secret: if it has another, first start \
-         it with an empty data directory and the old secret, which is in {} if Roo generated it. To start without the \
-         backup's data, accept this finding, or move the backups away",
+         it with an empty data directory and the old secret. If Roo generated that, set ROO_SECRET_FILE={}. To start without \
+         the backup's data, accept this finding, or move the backups away",
         ShellWord(path.display()),
         ShellWord(path.with_added_extension("secret").display())
     );

@@ -283,7 +283,8 @@ mod tests {
 
     #[test]
     fn many_mutes_are_counted_and_not_listed() {
-        let mute = json!({ "kind": "host", "target": "shop.test", "until": "2030-01-01T00:00:00Z", "by": "root" });
+        let mute = json!({ "kind": "routes", "target": "shop.test", "by": "root",
+            "since": "2030-01-01T00:00:00Z", "until": "2030-01-02T00:00:00Z" });
         let mutes: Vec<Mute> = serde_json::from_value(json!(vec![mute; 25])).expect("mutes");
         let lines = Vec::from_iter(mute_lines(&mutes));
         assert_eq!(lines[10..], ["15 more; `roo notify ls` lists all"]);
