@@ -200,8 +200,9 @@ impl Finished<'_> {
     }
 
     fn user_agent(&self) -> &[u8] {
-        let mut fields = self.request.into_iter().flat_map(|request| request.fields.iter());
-        fields.find(|field| field.name.eq_ignore_ascii_case(b"user-agent")).map_or(&[][..], |field| field.value)
+        let Some(request) = self.request else { return &[] };
+        let field = request.fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"user-agent"));
+        field.map_or(&[], |field| field.value)
     }
 
     fn target(&self) -> &[u8] {

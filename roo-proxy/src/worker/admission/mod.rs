@@ -88,7 +88,11 @@ impl Shared {
         }
 
         let forwarding = ForwardingHeaders::of(fields.iter().map(|field| (field.name, field.value)));
-        let named = if forwarding.is_present() && (is_passed_on || self.is_trusted_proxy(client.ip)) {
+        if !forwarding.is_present() {
+            return client;
+        }
+
+        let named = if is_passed_on || self.is_trusted_proxy(client.ip) {
             forwarding.visitor_beyond(client.ip, |proxy| self.is_trusted_proxy(proxy))
         } else {
             forwarding.visitor()

@@ -92,6 +92,10 @@ impl Search<'_> {
         }
 
         let (above_url, existing) = disk.htaccess_files_of_url(requested, &above).await?;
+        if above.is_empty() && above_url.is_empty() {
+            return Ok(None);
+        }
+
         let requested = RequestedPath { url: &url, located: Located { path: existing, above: &above_url } };
         let found_by = match role {
             Role::Index | Role::Listing => FoundBy::Index(requested),
