@@ -263,3 +263,26 @@ async fn the_ca_file_may_hold_the_daemons_own_certificate() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn doctor_names_the_labelled_hosts_that_inherit_client_certificates() -> Result<()> {
+    let context = Context::new();
+    let (certificate, _) = self_signed()?;
+    let mut wildcard = service("staff", "https://*.staff.test", 0);
+    wildcard["Spec"]["Labels"]["roo.client-tls.ca"] = json!(certificate.pem());
+    let services = vec![wildcard, service("wiki", "https://wiki.staff.test", 0)];
+    let daemon = Daemon::start(&context, "manager", State { services, ..State::default() })?;
+    let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+
+    let doctor = ["doctor", "--skip", "dns"];
+    let parts = ["route-certificates:*.staff.test:https", "do too: wiki.staff.test:https", "roo.no-inherit=true"];
+    stopped::prints(&node, &doctor, &parts).await?;
+
+    daemon.change(|state| state.services[1]["Spec"]["Labels"]["roo.no-inherit"] = json!("true"));
+    until("the finding ends", async || {
+        let report = stopped::prints(&node, &doctor, &[]).await?;
+        ensure!(!report.contains("route-certificates"), "{report}");
+        Ok(())
+    })
+    .await
+}

@@ -51,6 +51,7 @@ mod isolation;
 mod issuance;
 mod issuers;
 mod kv;
+mod large_downloads;
 mod layers;
 mod lease;
 mod legacy;

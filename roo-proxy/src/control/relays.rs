@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::Control;
+use crate::net::client_address::recently_refused_proxy;
 use crate::worker::admission::relays::Relays;
 
 impl Control {
@@ -27,5 +28,10 @@ impl Control {
     /// Whether an HTTP route has had a request in the last hour from a relay with one address that is not a trusted proxy.
     pub fn has_relayed_visitor(&self) -> bool {
         self.0.admission.relays.has_recent_visitor()
+    }
+
+    /// A proxy at a private address that is not trusted, and that a list has therefore refused in the last hour.
+    pub fn refused_proxy(&self) -> Option<IpAddr> {
+        recently_refused_proxy().filter(|proxy| !self.0.is_trusted_proxy(*proxy))
     }
 }

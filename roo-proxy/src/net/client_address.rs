@@ -12,12 +12,19 @@
 
 use std::borrow::Borrow;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use roo_util::LogThrottle;
 
 const LOG_INTERVAL: Duration = Duration::from_mins(10);
+
+/// How long `roo doctor` names a proxy that a list has refused.
+const REFUSAL_REPORTED_FOR: Duration = Duration::from_hours(1);
+
+/// The last such proxy in the log. Requests take the lock only when they write that line.
+static REFUSED_PROXY: Mutex<Option<(IpAddr, Instant)>> = Mutex::new(None);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddress {
@@ -133,8 +140,17 @@ impl ClientAddress {
             && let Some(rule) = self.rule(grant.name())
         {
             tracing::warn!("{rule}");
+            if !self.is_relay {
+                *REFUSED_PROXY.lock() = Some((self.ip, Instant::now()));
+            }
         }
     }
+}
+
+/// A private address that a list has refused in the last hour, only because it forwarded the request for somebody else.
+pub(crate) fn recently_refused_proxy() -> Option<IpAddr> {
+    let (proxy, time) = (*REFUSED_PROXY.lock())?;
+    (time.elapsed() < REFUSAL_REPORTED_FOR).then_some(proxy)
 }
 
 /// Whether `ip` is a loopback, private (RFC 1918, RFC 4193), link-local or shared (RFC 6598) address.

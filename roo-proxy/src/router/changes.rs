@@ -73,7 +73,7 @@ impl RouteTable {
         self.replace(origin, after);
     }
 
-    fn surroundings(&self, origin: &Origin) -> Surroundings<'_> {
+    pub(super) fn surroundings(&self, origin: &Origin) -> Surroundings<'_> {
         let above = match &origin.host {
             // The dashboard has its own login.
             HostPattern::Exact(_) if self.policies.exempt.as_ref() == Some(&origin.host) => None,

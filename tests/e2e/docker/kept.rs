@@ -51,6 +51,9 @@ async fn a_removed_container_or_service_leaves_its_protection_to_the_routes_that
             answers(&node, host, &[("/api", false, "401"), ("/api", true, "2"), ("/", true, "503")]).await?;
         }
 
+        let remedy = "`roo route rm blog.test:http --yes`";
+        prints(&node, &["doctor", "--skip", "dns"], &["route-kept:shop.test:http", remedy]).await?;
+
         // An open container does not replace the kept route, but the former one does.
         daemon.change(|state| state.containers.push(container("other", "shop.test", 1)));
         prints(&node, &["status"], &["roo route rm shop.test:http --yes"]).await?;

@@ -3,6 +3,7 @@
 mod caches;
 mod confirmations;
 mod copies;
+mod doctor;
 mod htaccess;
 mod inheritance;
 mod real_caches;

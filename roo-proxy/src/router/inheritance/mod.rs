@@ -20,6 +20,7 @@
 //! | [`refusals`] | whether the fixed error of a shorter prefix holds for a request |
 //! | [`https`] | whether HTTPS protects or hides what a request asks for over HTTP |
 //! | [`report`] | what logs, `roo route show` and the dashboard say |
+//! | [`wildcard_findings`] | what `roo doctor` says about hosts below a wildcard |
 //!
 //! `tests/behaviour/paths/model` has the same rule as one slow function, and compares the router with it.
 
@@ -30,6 +31,7 @@ mod memo;
 mod refusals;
 pub(crate) mod report;
 pub(super) mod unconditional;
+mod wildcard_findings;
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -23,7 +23,11 @@ impl Sources {
 
     /// Those that match all requests below `prefix`, in the order in which they are tried. The groups of that very prefix
     /// count from `first_group` on.
-    fn above<'a>(&'a self, prefix: &'a PathPrefix, first_group: usize) -> impl Iterator<Item = &'a Arc<Source>> {
+    pub(super) fn above<'a>(
+        &'a self,
+        prefix: &'a PathPrefix,
+        first_group: usize,
+    ) -> impl Iterator<Item = &'a Arc<Source>> {
         let path = prefix.as_str();
         let prefixes = path.rmatch_indices('/').map(move |(end, _)| &path[..=end]);
         prefixes.filter_map(|prefix| self.0.get_key_value(prefix)).flat_map(move |(prefix, sources)| {

@@ -1,5 +1,6 @@
 //! The checks of `roo doctor`: everything that needs attention, and those that need probes or a node's settings.
 
+mod access;
 mod certificates;
 mod exposure;
 mod links;
@@ -16,7 +17,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roo_kv::{Peers, Status};
-use roo_proxy::RuleFinding;
 use roo_route::Scheme;
 use roo_route::files::htaccess::Unevaluated;
 use schemars::JsonSchema;
@@ -31,7 +31,6 @@ use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection, attention};
 use crate::cli::output::counted;
 use crate::config::{Config, DockerAt, SettingsWatch, StorableConfig};
-use crate::features::routes;
 use crate::model::check::Check;
 
 /// What the checks need of this node's configuration.
@@ -207,7 +206,7 @@ impl Monitor {
         results.findings.extend(findings);
         results.findings.extend(accepted.into_iter().map(|(finding, _)| finding));
         results.findings.extend(certificates);
-        results.findings.extend(open_scripts(self).await);
+        results.findings.extend(access::of_routes(self).await);
         for (node, error) in reports.missing.iter().filter(|(_, error)| error.stopped_store().is_none()) {
             let subject = Some(node.id.to_string());
             if !results.findings.iter().any(|finding| finding.check == Check::Node && finding.subject == subject) {
@@ -238,17 +237,6 @@ impl Monitor {
         skip.iter().for_each(|check| results.skip(*check, "as requested"));
         results
     }
-}
-
-/// A finding for each excepted path at which a script runs without the policy. That may be intended, so it needs no attention.
-async fn open_scripts(monitor: &Monitor) -> Vec<Finding> {
-    let found = monitor.control.exception_findings(&monitor.routes.state().table, None).await;
-    let finding = |it: RuleFinding| {
-        Finding::new(Check::Route, Severity::Warning, format!("route {}", it.problem), it.fix)
-            .about(it.key)
-            .acceptable(Some(routes::SCRIPT))
-    };
-    found.open_scripts.into_iter().map(finding).collect()
 }
 
 fn voters(status: &Status) -> Option<Finding> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::exposure::Exposure;
 use super::links::{self, Link};
-use super::{UnpublishedPort, slow_disk};
+use super::{UnpublishedPort, access, slow_disk};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::{self, Node, NodeResponses};
 use crate::features::monitor::finding::{Finding, Severity, with_ids};
@@ -57,6 +57,7 @@ impl Report {
 
         let mut findings: Vec<Finding> = monitor.unpublished_ports().iter().map(UnpublishedPort::finding).collect();
         findings.extend(monitor.relayed_visitor());
+        findings.extend(access::untrusted_proxy(&monitor));
         findings.extend(web_roots);
         findings.extend(slow_disk::check(&monitor).map(|finding| finding.acceptable(Some("slow"))));
         findings.extend(descriptors.map(|finding| finding.acceptable(None)));
