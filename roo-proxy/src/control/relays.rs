@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::Control;
-use crate::net::client_address::recently_refused_proxy;
+use crate::net::client_address::recently_refused_proxies;
 use crate::worker::admission::relays::Relays;
 
 impl Control {
@@ -30,8 +30,8 @@ impl Control {
         self.0.admission.relays.has_recent_visitor()
     }
 
-    /// A proxy at a private address that is not trusted, and that a list has therefore refused in the last hour.
-    pub fn refused_proxy(&self) -> Option<IpAddr> {
-        recently_refused_proxy().filter(|proxy| !self.0.is_trusted_proxy(*proxy))
+    /// Proxies at private addresses that are not trusted, and that a list has therefore refused in the last hour.
+    pub fn refused_proxies(&self) -> Vec<IpAddr> {
+        recently_refused_proxies().into_iter().filter(|proxy| !self.0.is_trusted_proxy(*proxy)).collect()
     }
 }

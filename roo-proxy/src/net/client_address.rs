@@ -23,8 +23,9 @@ const LOG_INTERVAL: Duration = Duration::from_mins(10);
 /// How long `roo doctor` names a proxy that a list has refused.
 const REFUSAL_REPORTED_FOR: Duration = Duration::from_hours(1);
 
-/// The last such proxy in the log. Requests take the lock only when they write that line.
-static REFUSED_PROXY: Mutex<Option<(IpAddr, Instant)>> = Mutex::new(None);
+/// The last such proxies, oldest first, each with the time of its last refusal.
+static REFUSED_PROXIES: Mutex<Vec<(IpAddr, Instant)>> = Mutex::new(Vec::new());
+const REFUSED_PROXIES_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddress {
@@ -99,6 +100,7 @@ impl ClientAddress {
         let passes = !self.is_relay && self.visitor.is_some_and(is_listed);
         if !passes {
             self.log_mismatch(grant);
+            self.remember_refused_proxy();
         }
         passes
     }
@@ -140,17 +142,25 @@ impl ClientAddress {
             && let Some(rule) = self.rule(grant.name())
         {
             tracing::warn!("{rule}");
-            if !self.is_relay {
-                *REFUSED_PROXY.lock() = Some((self.ip, Instant::now()));
-            }
         }
+    }
+
+    #[cold]
+    fn remember_refused_proxy(self) {
+        // A request does not wait for another worker. The proxy's next request is remembered instead.
+        let Some(mut proxies) = REFUSED_PROXIES.try_lock().filter(|_| !self.is_relay) else { return };
+        proxies.retain(|(proxy, _)| *proxy != self.ip);
+        if proxies.len() == REFUSED_PROXIES_MAX {
+            proxies.remove(0);
+        }
+        proxies.push((self.ip, Instant::now()));
     }
 }
 
-/// A private address that a list has refused in the last hour, only because it forwarded the request for somebody else.
-pub(crate) fn recently_refused_proxy() -> Option<IpAddr> {
-    let (proxy, time) = (*REFUSED_PROXY.lock())?;
-    (time.elapsed() < REFUSAL_REPORTED_FOR).then_some(proxy)
+/// Private addresses that a list has refused in the last hour, only because they forwarded a request for somebody else.
+pub(crate) fn recently_refused_proxies() -> Vec<IpAddr> {
+    let proxies = REFUSED_PROXIES.lock();
+    proxies.iter().filter(|(_, time)| time.elapsed() < REFUSAL_REPORTED_FOR).map(|(proxy, _)| *proxy).collect()
 }
 
 /// Whether `ip` is a loopback, private (RFC 1918, RFC 4193), link-local or shared (RFC 6598) address.
@@ -162,5 +172,23 @@ pub fn is_private_address(ip: IpAddr) -> bool {
             ip.is_loopback() || ip.is_private() || ip.is_link_local() || (a == 100 && b & 0xc0 == 64)
         }
         IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_refused_proxy_is_remembered_but_no_relay() {
+        let lan: IpNet = "192.168.77.0/24".parse().expect("a network");
+        let address = |last| IpAddr::from([192, 168, 77, last]);
+        let visitor = Some(Visitor { ip: IpAddr::from([203, 0, 113, 5]), is_relay: false });
+        for (last, is_relay) in [(1, false), (2, false), (1, false), (3, true)] {
+            assert!(!ClientAddress { ip: address(last), is_relay, visitor }.is_in(Grant::AllowClients, [lan]));
+        }
+
+        let refused = Vec::from_iter(recently_refused_proxies().into_iter().filter(|proxy| lan.contains(proxy)));
+        assert_eq!(refused, [address(2), address(1)]);
     }
 }

@@ -35,8 +35,6 @@ async fn doctor_names_the_routes_that_a_public_main_route_opens() -> Result<()> 
     let to = upstream.url();
     let routes = json!({ "routes": {
         "*.shop.test:http": { "to": to, "auth": { "basic": [ANN] } },
-        "www.shop.test:http": { "to": to, "auth": "none" },
-        "www.shop.test:http/admin": { "to": to },
         // Each of these says by itself whether it is public, or inherits as usual.
         "docs.shop.test:http": { "to": to, "auth": "none" },
         "docs.shop.test:http;canary": { "to": to, "weight": 5 },
@@ -49,6 +47,8 @@ async fn doctor_names_the_routes_that_a_public_main_route_opens() -> Result<()> 
     let file = context.path("routes.json");
     std::fs::write(&file, routes.to_string())?;
     cli::ok(&node, &["apply", &file.display().to_string(), "--yes"]).await?;
+    cli::ok(&node, &["route", "add", "http://www.shop.test", &to, "--no-auth", "--yes"]).await?;
+    cli::ok(&node, &["route", "add", "http://www.shop.test/admin", &to, "--yes"]).await?;
     statuses(&node, "www.shop.test", &[("/", 200), ("/admin", 200)]).await?;
 
     let report = doctor(&node).await?;
@@ -62,6 +62,35 @@ async fn doctor_names_the_routes_that_a_public_main_route_opens() -> Result<()> 
     statuses(&node, "www.shop.test", &[("/", 200), ("/admin", 401)]).await?;
     let report = doctor(&node).await?;
     ensure!(!report.contains("route-public:"), "{report}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_remedy_names_the_file_or_the_policy_that_makes_a_main_route_public() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    let to = "127.0.0.1:1";
+    let password = json!({ "basic": [ANN] });
+    let routes = json!({ "policies": { "public": { "auth": "none" } }, "routes": {
+        "*.shop.test:http": { "to": to, "auth": password },
+        "file.shop.test:http": { "to": to, "auth": "none" },
+        "file.shop.test:http/admin": { "to": to },
+        "policy.shop.test:http": { "to": to, "policies": ["public"] },
+        "policy.shop.test:http/admin": { "to": to },
+        // HTTP redirects to the protected HTTPS route, so nothing is open.
+        "secure.shop.test:http": { "to": to, "auth": "none" },
+        "secure.shop.test:http/admin": { "to": to },
+        "secure.shop.test:https/admin": { "to": to, "auth": password },
+    } });
+    let file = context.path("routes.json");
+    std::fs::write(&file, routes.to_string())?;
+    cli::ok(&node, &["apply", &file.display().to_string(), "--yes"]).await?;
+    statuses(&node, "secure.shop.test", &[("/admin", 308)]).await?;
+
+    let report = doctor(&node).await?;
+    ensure!(report.matches("route-public:").count() == 2, "{report}");
+    ensure!(report.contains("in its file") && report.contains("in place of its policy"), "{report}");
     Ok(())
 }
 

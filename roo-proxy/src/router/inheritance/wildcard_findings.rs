@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use roo_route::{RuleKey, ShellWord};
 
 use super::Reach;
+use super::report::InheritanceEffect;
 use super::unconditional::has_opt_out;
 use crate::router::overlap::Placed;
 use crate::router::rules::{Rule, Rules};
@@ -27,7 +28,8 @@ impl RouteTable {
             return None;
         }
 
-        let opened = Vec::from_iter(rules.iter().filter(|rule| would_inherit(rule, wildcard)).map(Rule::key));
+        let mut opened = Vec::from_iter(rules.iter().filter(|rule| would_inherit(rule, wildcard)).map(Rule::key));
+        opened.retain(|rule| !self.is_redirected_to_https(rule));
         if opened.is_empty() {
             return None;
         }
@@ -35,12 +37,12 @@ impl RouteTable {
         let main = written[0].key;
         let from = &wildcard.origin().host;
         let problem = format!("has `auth: none`, which also takes the protection of {from} from {}", named(&opened));
-        let fix = format!(
-            "to protect them and keep this route public, run `roo route set {rule} no_inherit=true && roo route unset {rule} \
-             auth`. With labels, replace roo.auth=none by roo.no-inherit=true",
-            rule = ShellWord(main)
-        );
+        let fix = format!("to protect them and keep this route public, {}", replacement_of_auth_none(written[0]));
         Some(RuleFinding::new(main, problem, fix))
+    }
+
+    fn is_redirected_to_https(&self, rule: &RuleKey) -> bool {
+        self.inheritance(rule).iter().any(|it| it.effect == InheritanceEffect::Redirected)
     }
 
     /// A finding for each wildcard from which hosts with labels inherit the demand for client certificates.
@@ -75,6 +77,21 @@ fn would_inherit(rule: &Rule, wildcard: &Rules) -> bool {
 
     let mut sources = wildcard.sources().into_iter().flat_map(|sources| sources.above(&rule.key().path, 0));
     sources.any(|source| !route.restrictions().contains(source.restrictions))
+}
+
+/// How to give a main rule `no_inherit` in place of `auth: none`, which depends on where that is written.
+fn replacement_of_auth_none(Placed { key, route }: Placed<'_>) -> String {
+    match route.source.as_deref() {
+        _ if !route.is_public() => "give it `no_inherit` in place of its policy with `auth: none`".to_owned(),
+        Some(source) if roo_route::is_from_labels(source) => {
+            "replace its label roo.auth=none by roo.no-inherit=true".to_owned()
+        }
+        Some(_) => "replace `auth: none` by `no_inherit: true` in its file, and apply that again".to_owned(),
+        None => {
+            let rule = ShellWord(key);
+            format!("run `roo route set {rule} no_inherit=true && roo route unset {rule} auth`")
+        }
+    }
 }
 
 /// Such as `a, b, c and 4 more`.

@@ -1,6 +1,8 @@
 //! Routes that are more open or more closed than their own settings say. That may be intended, so these findings need no
 //! attention, and only `roo doctor` shows them.
 
+use std::net::IpAddr;
+
 use roo_proxy::RuleFinding;
 use roo_route::ShellWord;
 
@@ -41,21 +43,23 @@ fn kept_routes(state: &State) -> Vec<RuleFinding> {
     state.rules().filter_map(finding).collect()
 }
 
-/// The warning about a private address that a list on this node has recently refused, because it forwarded for somebody else.
-pub(super) fn untrusted_proxy(monitor: &Monitor) -> Option<Finding> {
-    let proxy = monitor.control.refused_proxy()?;
+/// The private addresses that a list on this node has recently refused, because they forwarded for somebody else.
+pub(super) fn untrusted_proxies(monitor: &Monitor) -> Vec<Finding> {
     let node = Node::own(&monitor.store.status());
+    monitor.control.refused_proxies().into_iter().map(|proxy| untrusted_proxy(&node, proxy)).collect()
+}
+
+fn untrusted_proxy(node: &Node, proxy: IpAddr) -> Finding {
     let message = format!(
         "on {node}, {proxy} has not counted as a private client in the last hour, because it sent a forwarding header such as \
          X-Forwarded-For, Forwarded or Via"
     );
-    let fix =
-        format!("if {proxy} is your proxy, make it send X-Forwarded-For, and add it to the setting trusted-proxies");
+    let fix = format!(
+        "if {proxy} is your proxy, make it send X-Forwarded-For, and run `roo config set trusted-proxies={proxy}`. That replaces \
+         the list, so add the proxies that you already trust, separated by commas"
+    );
 
     let id = Check::Ingress.finding_id(Some("proxy"), Some(&proxy.to_string()));
-    Some(
-        Finding::new(Check::Ingress, Severity::Warning, message, fix)
-            .about(format!("{}/proxy", node.id))
-            .acceptable_as(id),
-    )
+    let subject = format!("{}/proxy/{proxy}", node.id);
+    Finding::new(Check::Ingress, Severity::Warning, message, fix).about(subject).acceptable_as(id)
 }

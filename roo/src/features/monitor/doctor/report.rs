@@ -57,7 +57,7 @@ impl Report {
 
         let mut findings: Vec<Finding> = monitor.unpublished_ports().iter().map(UnpublishedPort::finding).collect();
         findings.extend(monitor.relayed_visitor());
-        findings.extend(access::untrusted_proxy(&monitor));
+        findings.extend(access::untrusted_proxies(&monitor));
         findings.extend(web_roots);
         findings.extend(slow_disk::check(&monitor).map(|finding| finding.acceptable(Some("slow"))));
         findings.extend(descriptors.map(|finding| finding.acceptable(None)));
