@@ -7,10 +7,10 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`syntax`], [`build`] | turn the text into rules |
-//! | [`expression`], [`pattern`], [`server`] | read the arguments of sections |
-//! | [`condition`], [`request`] | test a request |
-//! | [`access`], [`rewrite`] | decide |
+//! | `syntax`, `build` | turn the text into rules |
+//! | `expression`, `pattern`, `server` | read the arguments of sections |
+//! | `condition`, `request` | test a request |
+//! | `access`, `rewrite` | decide |
 
 mod access;
 mod build;

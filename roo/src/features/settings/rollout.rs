@@ -1,4 +1,4 @@
-//! Keeps this node at the stored settings, and writes its [progress](super::progress) into the record.
+//! Keeps this node at the stored settings, and writes its [progress] into the record.
 //!
 //! A node starts with the settings in its own copy of the store. A new node has none, a node that was away has old ones, and a
 //! restore brings others. This task is one of the caches that the proxy and the issuer wait for, so neither runs with those.
